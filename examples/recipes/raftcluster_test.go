@@ -9,6 +9,7 @@ import (
 	"log"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,6 +33,8 @@ const raftTick = 20 * time.Millisecond // as in run
 
 // raftSetup is what a test can vary. Its zero value is the guide's.
 type raftSetup struct {
+	loneVoter     bool
+	readOnly      raft.ReadOnlyOption
 	electionTicks int               // 0 means 10
 	entryTime     time.Duration     // that a sync takes for each entry
 	options       *raftwait.Options // replace the guide's host, with its metrics and its page
@@ -43,7 +46,9 @@ type raftCluster struct {
 	raftSetup
 	members             []*raftMember
 	confirmed, rejected sim.Locked[[]string] // commands
+	submitted           sim.Set[string]      // the commands that Raft may have accepted
 	staleReads          atomic.Int64
+	heldWrites          atomic.Int64 // that have ended while they were held
 
 	// usesAnOldQuestion plants a fault: a read uses a question that was asked before it began.
 	usesAnOldQuestion atomic.Bool
@@ -73,13 +78,31 @@ type raftProcess struct {
 	lastReadIndex atomic.Uint64     // for usesAnOldQuestion
 }
 
+// recordingNode records each command that Raft has not refused.
+type recordingNode struct {
+	raft.Node
+	submitted *sim.Set[string]
+}
+
+func (n recordingNode) Propose(ctx context.Context, data []byte) error {
+	err := n.Node.Propose(ctx, data)
+	if !errors.Is(err, raft.ErrProposalDropped) {
+		n.submitted.Add(string(data[8:]))
+	}
+	return err
+}
+
 func startRaftCluster(w *sim.World, setup raftSetup) *raftCluster {
 	c := &raftCluster{World: w, raftSetup: setup}
 	c.electionTicks = cmp.Or(c.electionTicks, 10)
-	for i := range sim.Three {
-		m := &raftMember{id: uint64(i + 1), storage: raft.NewMemoryStorage(), appliedIndex: 1}
+	voters := []uint64{1, 2, 3}
+	if c.loneVoter {
+		voters = voters[:1]
+	}
+	for _, id := range voters {
+		m := &raftMember{id: id, storage: raft.NewMemoryStorage(), appliedIndex: 1}
 		require.NoError(w, m.storage.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
+			Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: voters},
 		}}))
 		c.members = append(c.members, m)
 	}
@@ -99,7 +122,7 @@ func (setup raftSetup) run(t *testing.T, scene func(c *raftCluster, leader, foll
 		c := startRaftCluster(w, setup)
 		defer func() { assert.Zero(w, c.finish(), "reads that have missed a confirmed write") }()
 		leader := c.awaitLeader()
-		scene(c, leader, c.process(leader.id%3+1))
+		scene(c, leader, c.process(leader.id%uint64(len(c.members))+1))
 	})
 }
 
@@ -121,6 +144,12 @@ func (c *raftCluster) awaitLeader() *raftProcess {
 }
 
 func (c *raftCluster) process(id uint64) *raftProcess { return c.members[id-1].process.Load() }
+
+func (c *raftCluster) setSyncTimes(d time.Duration) {
+	for _, m := range c.members {
+		m.syncTime.Store(int64(d))
+	}
+}
 
 func (c *raftCluster) start(m *raftMember) {
 	p := &raftProcess{member: m, registry: prometheus.NewRegistry()}
@@ -144,11 +173,11 @@ func (c *raftCluster) start(m *raftMember) {
 	p.id, p.log = m.id, host.Open("orders", term, m.appliedIndex)
 	config := &raft.Config{
 		ID: m.id, Storage: m.storage, Applied: m.appliedIndex, ElectionTick: c.electionTicks, HeartbeatTick: c.electionTicks / 10,
-		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16,
-		PreVote: true, CheckQuorum: true, DisableProposalForwarding: true, MaxUncommittedEntriesSize: 1 << 20,
+		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16, ReadOnlyOption: c.readOnly,
+		PreVote: true, CheckQuorum: true, DisableProposalForwarding: true, MaxUncommittedEntriesSize: 16 << 20,
 		Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
 	}
-	p.node = raft.RestartNode(config)
+	p.node = recordingNode{raft.RestartNode(config), &c.submitted}
 
 	ctx, cancel := context.WithCancel(c.Ctx)
 	var running sync.WaitGroup
@@ -227,8 +256,20 @@ func (c *raftCluster) put(ctx context.Context, p *raftProcess) error {
 		c.confirmed.With(func(all *[]string) { *all = append(*all, command) })
 	} else if errors.Is(err, waitlist.ErrNotParked) {
 		c.rejected.With(func(all *[]string) { *all = append(*all, command) })
+		if strings.Contains(err.Error(), "held") {
+			c.heldWrites.Add(1)
+		}
 	}
 	return err
+}
+
+// putAtLeader writes like a client that asks two members for the leader, beginning with the first.
+func (c *raftCluster) putAtLeader(ctx context.Context) error {
+	p := c.process(1)
+	for range 2 {
+		p = c.process(cmp.Or(p.leader.Load(), p.id%3+1))
+	}
+	return c.put(ctx, p)
 }
 
 // fetch reads, and counts the read as stale if it misses a write that was confirmed before it.
@@ -242,11 +283,11 @@ func (c *raftCluster) fetch(ctx context.Context, p *raftProcess) error {
 	return err
 }
 
-// finish stops all members, and checks that none has applied a rejected write.
+// finish stops all members, and checks that Raft has accepted no rejected write.
 func (c *raftCluster) finish() (staleReads int64) {
 	for _, m := range c.members {
 		c.process(m.id).stop()
-		assert.False(c, slices.ContainsFunc(c.rejected.V, m.applied.Has), "a rejected write was applied")
 	}
+	assert.False(c, slices.ContainsFunc(c.rejected.V, c.submitted.Has), "Raft has accepted a write that matched ErrNotParked")
 	return c.staleReads.Load()
 }

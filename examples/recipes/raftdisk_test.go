@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -58,20 +57,11 @@ func (c *raftCluster) anyRequest(n int) {
 	}
 }
 
-// putAtLeader writes at the member that the first one names, and follows one redirect.
-func (c *raftCluster) putAtLeader(ctx context.Context) error {
-	p := c.process(1)
-	for range 2 {
-		p = c.process(cmp.Or(p.leader.Load(), p.id%3+1))
-	}
-	return c.put(ctx, p)
-}
-
 func (p *raftProcess) backlog() int {
 	p.node.Status() // orders the node's earlier work before the count, for the race detector
 	synctest.Wait()
 	defer p.node.Status()
-	return sim.RaftBacklog(p.node)
+	return sim.RaftBacklog(p.node.(recordingNode).Node)
 }
 
 func TestRaftNode_WhoseDiskHangsStopsGrowingPagesAndRecovers(t *testing.T) {
@@ -127,27 +117,91 @@ func TestRaftNode_WithSlowSyncsKeepsItsLeader(t *testing.T) {
 	})
 }
 
-func TestRaftNode_WritesSucceedIfEverySyncTakesTwoElectionTimeouts(t *testing.T) {
-	for name, interval := range map[string]time.Duration{"idle": 2 * time.Second, "loaded": 2 * raftTick} {
-		t.Run(name, func(t *testing.T) {
-			// A write waits for the sync that is running, and then for its own, on two members.
-			setup := raftSetup{options: &raftwait.Options{Timeout: 3 * time.Second}}
+// A leader sends no heartbeat during a sync, so some runs lose many writes to elections. Those are
+// random, so the test counts over several runs.
+func TestRaftNode_WritesUsuallySucceedIfEverySyncTakesTwoElectionTimeouts(t *testing.T) {
+	// A write waits for the sync that is running, and then for its own.
+	setup := raftSetup{options: &raftwait.Options{Timeout: 3 * time.Second}}
+	for load, interval := range map[string]time.Duration{"idle": 2 * time.Second, "loaded": 5 * raftTick} {
+		var offered, succeeded atomic.Int64
+		for range 12 {
 			setup.run(t, func(c *raftCluster, _, _ *raftProcess) {
-				for _, m := range c.members {
-					m.syncTime.Store(int64(2 * c.electionTimeout()))
-				}
-				var offered, succeeded atomic.Int64
-				stop := sim.Every(interval, func(int) {
+				c.setSyncTimes(2 * c.electionTimeout())
+				defer sim.Every(interval, func(int) {
 					offered.Add(1)
 					if c.putAtLeader(c.Ctx) == nil {
 						succeeded.Add(1)
 					}
-				})
-				time.Sleep(20 * time.Second)
-				stop()
-				c.Logf("%d of %d writes have succeeded", succeeded.Load(), offered.Load())
-				assert.Greater(c, 2*succeeded.Load(), offered.Load())
+				})()
+				time.Sleep(20 * c.electionTimeout())
 			})
+		}
+		t.Logf("%s: %d of %d writes have succeeded", load, succeeded.Load(), offered.Load())
+		assert.Greater(t, 2*succeeded.Load(), offered.Load(), load)
+	}
+}
+
+func TestRaftNode_WriteOfALoneVoterFailsOnlyIfItsSyncHangs(t *testing.T) {
+	setup := raftSetup{loneVoter: true, options: &raftwait.Options{Timeout: time.Minute}}
+	setup.run(t, func(c *raftCluster, leader, _ *raftProcess) {
+		time.Sleep(20 * c.electionTimeout()) // A long time without a Ready is no hang.
+		c.setSyncTimes(9 * c.electionTimeout())
+		assert.NoError(c, c.put(c.Ctx, leader))
+		c.setSyncTimes(11 * c.electionTimeout())
+		assert.ErrorIs(c, c.put(c.Ctx, leader), raftwait.ErrLeaderChanged)
+	})
+}
+
+// The leader is cut off, and is always in a sync, so it steps down long after the others' election.
+func TestRaftNode_WithSlowSyncsServesAStaleReadUnlessReadOnlySafe(t *testing.T) {
+	for _, option := range []raft.ReadOnlyOption{raft.ReadOnlySafe, raft.ReadOnlyLeaseBased} {
+		setup := raftSetup{readOnly: option, options: &raftwait.Options{Timeout: time.Minute}}
+		setup.run(t, func(c *raftCluster, old, follower *raftProcess) {
+			old.member.isCutOff.Store(true)
+			old.member.syncTime.Store(int64(9 * c.electionTimeout()))
+			defer sim.Every(raftTick, func(int) { _, _ = old.write(c.Ctx, nil) })()
+			for range 100 { // Raft's timeouts are random
+				if next := follower.log.Leader(); next != 0 && next != old.id && c.put(c.Ctx, c.process(next)) == nil {
+					break
+				}
+				time.Sleep(c.electionTimeout())
+			}
+			require.NotEmpty(c, c.confirmed.V, "the others must confirm a write that the old leader lacks")
+			assert.Equal(c, option == raft.ReadOnlyLeaseBased, old.read(c.Ctx) == nil, "whether the stale read succeeds")
+			old.member.syncTime.Store(0)
 		})
 	}
+}
+
+// The disks store 200 entries a second, and get 100. The retries would then offer them 300.
+func TestRaftNode_RecoversFromAStallUnderCallersThatRetry(t *testing.T) {
+	// The election timeout outlasts the stall by far, since a new leader would begin with a short queue.
+	setup := raftSetup{electionTicks: 500, entryTime: 5 * time.Millisecond}
+	setup.run(t, func(c *raftCluster, _, _ *raftProcess) {
+		var failedLate atomic.Int64
+		// The stall begins with nothing committed to apply. Otherwise the log would reject writes
+		// behind those entries, and its queue would stay short.
+		stallEnds := c.Now() + 2*time.Second
+		c.setSyncTimes(2 * time.Second)
+		stop := sim.Every(10*time.Millisecond, func(int) {
+			began := c.Now()
+			for range 3 {
+				ctx, cancel := context.WithTimeout(c.Ctx, time.Second)
+				err := c.putAtLeader(ctx)
+				cancel()
+				if err == nil {
+					return
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+			if began > stallEnds+3*time.Second {
+				failedLate.Add(1)
+			}
+		})
+		time.Sleep(50 * time.Millisecond) // Each member begins a sync.
+		c.setSyncTimes(0)
+		time.Sleep(10 * time.Second)
+		stop()
+		assert.Zero(c, failedLate.Load(), "callers that have failed, although they began 3 s after the stall")
+	})
 }

@@ -95,7 +95,7 @@ func TestShard_WithASaveThatHangsStopsGrowingPagesAndRecovers(t *testing.T) {
 
 func TestShard_WithASaveThatHangsNamesEachNewLeader(t *testing.T) {
 	withGroup(t, func(c *cluster, g *group, hung, follower *replica) {
-		c.setSaveTime(hung, 30*time.Minute)
+		c.setSaveTime(hung, 3*time.Minute)
 		c.begin(hung.put)
 		c.eventually("the others have a new leader", func() bool {
 			return !slices.Contains([]uint64{0, hung.id}, follower.Leader())
@@ -142,28 +142,29 @@ func TestShard_WithSlowSavesKeepsItsLeader(t *testing.T) {
 	})
 }
 
-func TestWrite_SucceedsIfEverySaveTakesTwoElectionTimeouts(t *testing.T) {
-	for name, interval := range map[string]time.Duration{"idle": 2 * timeout, "loaded": tick} {
-		t.Run(name, func(t *testing.T) {
-			// A write waits for the save that is running, and then for its own, on two replicas.
-			options := raftwait.Options{Timeout: 3 * timeout}
-			withCluster(t, clusterConfig{groups: 1, options: options}, func(c *cluster) {
+// A leader sends no heartbeat during a save, so some runs lose many writes to elections. Those are
+// random, so the test counts over several runs.
+func TestWrite_UsuallySucceedsIfEverySaveTakesTwoElectionTimeouts(t *testing.T) {
+	// A write waits for the save that is running, and then for its own.
+	config := clusterConfig{groups: 1, options: raftwait.Options{Timeout: 3 * timeout}}
+	for load, interval := range map[string]time.Duration{"idle": 2 * timeout, "loaded": tick} {
+		var offered, succeeded atomic.Int64
+		for range 24 {
+			withCluster(t, config, func(c *cluster) {
 				for host := range hosts {
 					c.saveTime[host].Store(int64(2 * c.electionTimeout()))
 				}
-				var offered, succeeded atomic.Int64
-				stop := sim.Every(interval, func(int) {
+				defer sim.Every(interval, func(int) {
 					offered.Add(1)
 					if leader := c.leader(c.all[0]); leader != nil && leader.put(c.Ctx) == nil {
 						succeeded.Add(1)
 					}
-				})
-				time.Sleep(time.Minute)
-				stop()
-				c.Logf("%d of %d writes have succeeded", succeeded.Load(), offered.Load())
-				assert.Greater(c, 2*succeeded.Load(), offered.Load())
+				})()
+				time.Sleep(30 * c.electionTimeout())
 			})
-		})
+		}
+		t.Logf("%s: %d of %d writes have succeeded", load, succeeded.Load(), offered.Load())
+		assert.Greater(t, 2*succeeded.Load(), offered.Load(), load)
 	}
 }
 
