@@ -58,7 +58,8 @@ func (c *raftCluster) anyRequest(n int) {
 }
 
 func (p *raftProcess) backlog() int {
-	p.node.Status() // orders the node's earlier work before the count, for the race detector
+	// For the race detector, these calls order the node's own work before and after the count.
+	p.node.Status()
 	synctest.Wait()
 	defer p.node.Status()
 	return sim.RaftBacklog(p.node.(recordingNode).Node)
@@ -175,7 +176,8 @@ func TestRaftNode_WithSlowSyncsServesAStaleReadUnlessReadOnlySafe(t *testing.T) 
 
 // The disks store 200 entries a second, and get 100. The retries would then offer them 300.
 func TestRaftNode_RecoversFromAStallUnderCallersThatRetry(t *testing.T) {
-	// The election timeout outlasts the stall by far, since a new leader would begin with a short queue.
+	// The election timeout outlasts the stall by far, since a new leader would begin with a short
+	// queue.
 	setup := raftSetup{electionTicks: 500, entryTime: 5 * time.Millisecond}
 	setup.run(t, func(c *raftCluster, _, _ *raftProcess) {
 		var failedLate atomic.Int64

@@ -56,8 +56,8 @@ func (s *Shard) handleReady() {
 func (s *Shard) finishReady() {
 	s.WithRaft(func(node *raft.RawNode) {
 		if s.readyTicks > 0 {
-			// Under steady writes, every tick falls into a Ready. Without this tick, a leader that is
-			// cut off would never step down.
+			// Under steady writes, every tick falls into a Ready. Without this tick, a leader that
+			// is cut off would never step down.
 			node.Tick()
 		}
 		s.handling, s.readyTicks = false, 0

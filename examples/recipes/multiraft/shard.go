@@ -36,9 +36,10 @@ type Config struct {
 
 // Shard is this node's replica of one Raft group. Its methods are safe for concurrent use.
 //
-// A shard has no loop. Each input takes the shard's lock, and calls Raft. If Raft then has work, the
-// input starts a worker that handles one Ready, without the lock. That worker queues the committed
-// entries for a second worker, which applies them. Each worker exits when it has nothing to do.
+// A shard has no loop. Each input takes the shard's lock, and calls Raft. If Raft then has work,
+// the input starts a worker that handles one Ready, without the lock. That worker queues the
+// committed entries for a second worker, which applies them. Each worker exits when it has nothing
+// to do.
 type Shard struct {
 	// Log holds the shard's requests. Call only its Wait, Leader and WaitLeader.
 	Log *raftwait.Log[[]byte]

@@ -41,8 +41,8 @@ const (
 	ioTimeout  = time.Second
 )
 
-// New returns a transport that delays each message by up to delay. It calls deliver for each message
-// that arrives, and unreachable if a message to a peer may have been lost.
+// New returns a transport that delays each message by up to delay. It calls deliver for each
+// message that arrives, and unreachable if a message to a peer may have been lost.
 func New(id uint64, peers map[uint64]string, delay time.Duration,
 	deliver func(*raftpb.Message), unreachable func(peer uint64)) *Transport {
 	t := &Transport{id: id, peers: peers, queues: make(map[uint64]chan []byte), delay: delay, deliver: deliver, unreachable: unreachable}
