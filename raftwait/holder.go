@@ -35,10 +35,10 @@ func (l *Log[R]) recordTimingLocked(r *request, t timing, now time.Duration) {
 	h := &l.host.holder
 	switch t {
 	case missed:
-		l.jam.recordMiss(now, l.host.scale)
+		l.jam.expectRetry(now, l.host.scale)
 		h.recordMiss(now, now-r.began)
 	case endedHeld:
-		l.jam.recordMiss(now, l.host.scale)
+		l.jam.expectRetry(now, l.host.scale)
 	case appliedInTime, appliedLate:
 		w := appliedWrite{
 			submitted: r.submitted, applied: now, wasHeld: r.holding == released,

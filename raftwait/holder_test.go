@@ -25,9 +25,7 @@ func (f *fixture) jam(advance func(time.Duration)) (probe *call) {
 	f.t.Helper()
 	last := f.write()
 	for range 31 {
-		c := f.write()
-		c.cancel()
-		c.requireEnded(context.Canceled)
+		f.miss()
 	}
 	advance(timeout * 3 / 4) // so that no held write counts as far more patient
 	last.cancel()
@@ -35,6 +33,21 @@ func (f *fixture) jam(advance func(time.Duration)) (probe *call) {
 	probe = f.write()
 	require.Len(f.t, probe.ids, 1, "the first probe must not wait")
 	return probe
+}
+
+// miss has a caller leave its write at once.
+func (f *fixture) miss() *fixture {
+	c := f.write()
+	c.cancel()
+	c.requireEnded(context.Canceled)
+	return f
+}
+
+func (f *fixture) holdWrites(n int) (writes []*call) {
+	for range n {
+		writes = append(writes, f.write().requireHeld())
+	}
+	return writes
 }
 
 func (c *call) requireHeld() *call {
@@ -60,6 +73,79 @@ func TestPropose_HoldsTheWritesOfALogThatHasMissedUntilRaftAppliesOne(t *testing
 		oldest.id()
 		assert.NotZero(t, f.write().id(), "the jam must have ended")
 		assert.Empty(t, f.problems())
+	})
+}
+
+func TestPropose_IsNoLongerHeldOnceItsLogHasNoQueue(t *testing.T) {
+	for name, recovers := range map[string]func(f *fixture, probe *call){
+		"a new leader":              func(f *fixture, _ *call) { f.Observe(raftwait.State{Term: 2, Leader: 2}) },
+		"its newest write succeeds": func(f *fixture, probe *call) { f.Complete(probe.id(), "") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+				probe, other := f.jam(pass), f.open("other").miss()
+				other.holdWrites(3)
+				recovers(f, probe)
+				assert.NotZero(t, f.write().id())
+				other.write().requireHeld()
+			})
+		})
+	}
+}
+
+func TestPropose_ReleasesTwoWritesOnlyWhileRaftsQueueIsShort(t *testing.T) {
+	const slow = 200 * time.Millisecond
+	for name, scene := range map[string]struct {
+		usualLatency, heldFor, latency time.Duration
+		releases                       int
+	}{
+		"a long queue":          {latency: slow, releases: 1},
+		"a distant log":         {usualLatency: slow, latency: slow, releases: 2},
+		"a write that was held": {heldFor: slow, releases: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			// With this timeout, the scene is over before a probe is due.
+			withFixture(t, raftwait.Options{Timeout: time.Minute}, func(t *testing.T, f *fixture) {
+				first := f.write()
+				pass(max(scene.usualLatency, 1))
+				f.Complete(first.id(), "")
+				f.jam(pass)
+				held := f.holdWrites(4)
+				pass(scene.heldFor)
+				near := f.open("near")
+				near.Complete(near.write().id(), "") // sets the jam's lowest latency, and releases one
+				pass(scene.latency)
+				f.Complete(held[3].id(), "")
+				held[3-scene.releases].id()
+				held[2-scene.releases].requireHeld()
+			})
+		})
+	}
+}
+
+func TestPropose_ReleasesAFarMorePatientCallerFirst(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		f.jam(pass)
+		oldest, newest := f.write(), f.write()
+		f.open("other").miss() // its caller does not wait at all
+		pass(probeInterval)
+		oldest.id()
+		newest.requireHeld()
+	})
+}
+
+func TestPropose_ProbesAnotherLogThanLastTime(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		other := f.open("other")
+		leaves := other.write()
+		f.jam(pass)
+		leaves.cancel()
+		leaves.requireEnded(context.Canceled)
+		oldest, older, newest := f.write(), other.write(), f.write()
+		pass(probeInterval)
+		older.id()
+		oldest.requireHeld()
+		newest.requireHeld()
 	})
 }
 

@@ -87,7 +87,7 @@ func TestJam_Holds(t *testing.T) {
 		"the jam has ended":             {ended, func(*logJam) {}, second, false},
 	} {
 		var log logJam
-		log.recordMiss(0, 2*second)
+		log.expectRetry(0, 2*second)
 		row.then(&log)
 		assert.Equal(t, row.want, row.jam.mayHold(&log, row.now) && row.jam.hold(&heldWrite{log: 1}), name)
 	}
@@ -96,7 +96,10 @@ func TestJam_Holds(t *testing.T) {
 func TestJam_RecordApplied(t *testing.T) {
 	const fastest, shortQueue = 10 * ms, patience / 8
 	took := func(latency time.Duration, wasHeld bool) appliedWrite {
-		return appliedWrite{submitted: second, applied: second + latency, wasHeld: wasHeld}
+		return appliedWrite{submitted: second, applied: second + latency, wasHeld: wasHeld, inTime: true}
+	}
+	late := func(queued time.Duration) appliedWrite {
+		return appliedWrite{submitted: second, applied: second + fastest + queued, wasHeld: true}
 	}
 	const short, long = fastest + shortQueue, fastest + shortQueue + 1
 	patient := jammed(1, 1, 1)
@@ -109,6 +112,8 @@ func TestJam_RecordApplied(t *testing.T) {
 		ends     bool
 	}{
 		"a long queue":                  {jam: jammed(1, 1, 1), write: took(long, true), releases: []int{2}},
+		"late because it was held":      {jam: jammed(1, 1), write: late(patience / 2), releases: []int{1}},
+		"late because of the queue":     {jam: jammed(1, 1), write: late(patience/2 + 1)},
 		"a short queue":                 {jam: jammed(1, 1, 1), write: took(short, true), releases: []int{2, 1}},
 		"another log, a long queue":     {jam: jammed(1), write: took(long, false)},
 		"another log, a short queue":    {jam: jammed(1, 1), write: took(short, false), releases: []int{1}},
@@ -123,7 +128,7 @@ func TestJam_RecordApplied(t *testing.T) {
 		"no write is held":              {jam: jammed(), write: took(long, true), ends: true},
 		"none is held, and none is due": {jam: jammed(), write: took(long, false)},
 	} {
-		row.jam.fastest = fastest
+		row.jam.fastest = min(row.jam.fastest, fastest) // as after an earlier write
 		before := row.jam.held.Len()
 		assert.Equal(t, row.releases, places(row.jam.recordApplied(row.write, &row.log)...), name)
 		assert.Equal(t, before-len(row.releases), row.jam.held.Len(), name)
