@@ -16,8 +16,8 @@ import (
 // arguments or call Close.
 //
 // If a disk fails, the function must not return, since Raft would take its work for done. End the
-// process instead. To stop only this shard, have another goroutine call Close, and then call
-// runtime.Goexit.
+// process instead. To stop only this shard, call runtime.Goexit, and leave Close to another
+// goroutine.
 type Config struct {
 	// Send passes a message to the transport. It must not block, and may drop the message.
 	Send func(*raftpb.Message)
