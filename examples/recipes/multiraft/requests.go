@@ -12,6 +12,15 @@ import (
 
 const idSize = 8 // the id that begins a command, or is the context of a ReadIndex
 
+// proposal is a parked request that Raft has not seen yet.
+type proposal struct {
+	id     uint64
+	submit func(*raft.RawNode, uint64) error
+}
+
+// maxProposals bounds the queue of proposals. Further writes wait for room in it.
+const maxProposals = 64
+
 // NotLeaderError rejects a write to a follower.
 type NotLeaderError struct{ Leader uint64 }
 
@@ -38,18 +47,26 @@ func (s *Shard) propose(ctx context.Context, submit func(*raft.RawNode, uint64) 
 	}
 	return s.Log.Propose(ctx, func(ctx context.Context, id uint64) error {
 		select {
-		case s.proposing <- struct{}{}:
-			go s.WithRaft(func(node *raft.RawNode) {
-				if !s.closed && s.Log.Waiting(id) { // the write may have ended while mu was held
-					s.Log.Drop(id, submit(node, id)) // as during a transfer; does nothing for nil
-				}
-				<-s.proposing
-			})
+		case s.proposals <- proposal{id, submit}:
+			if !s.submitting.Swap(true) { // otherwise a goroutine is already waiting for the lock
+				go s.WithRaft(s.submitLocked)
+			}
 		case <-ctx.Done():
 			s.Log.Drop(id, ctx.Err()) // Raft has not seen the command
 		}
 		return nil
 	})
+}
+
+// submitLocked passes all queued proposals to Raft, so that they share one Ready and one save.
+func (s *Shard) submitLocked(node *raft.RawNode) {
+	s.submitting.Store(false) // first, so that a proposal that this call misses starts the next call
+	for range len(s.proposals) {
+		p := <-s.proposals
+		if !s.closed && s.Log.Waiting(p.id) { // the write may have ended while mu was held
+			s.Log.Drop(p.id, p.submit(node, p.id)) // as during a transfer; does nothing for nil
+		}
+	}
 }
 
 // Read returns nil once a read of the state machine is linearizable.

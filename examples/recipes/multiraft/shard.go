@@ -53,8 +53,9 @@ type Shard struct {
 
 	// A read of Storage can hold mu for longer than a request may wait. So requests do not take mu
 	// themselves: one goroutine takes it for writes, and one for reads.
-	proposing chan struct{} // full while a write's goroutine runs
-	question  atomic.Uint64 // the id that a read's goroutine will ask, or 0
+	proposals  chan proposal
+	submitting atomic.Bool   // a write's goroutine will take the proposals
+	question   atomic.Uint64 // the id that a read's goroutine will ask, or 0
 
 	mu         sync.Mutex
 	node       *raft.RawNode
@@ -88,7 +89,7 @@ func Open(host *raftwait.Host[[]byte], name string, c raft.Config, config Config
 	}
 	return &Shard{
 		Log: host.Open(name, term, c.Applied), config: config, id: c.ID, hangTicks: 10 * c.ElectionTick,
-		members: members, proposing: make(chan struct{}, 1), node: node,
+		members: members, proposals: make(chan proposal, maxProposals), node: node,
 	}, nil
 }
 
