@@ -56,11 +56,12 @@ func (s *Shard) HandOver() (done bool) {
 	return leader != raft.None && leader != s.id
 }
 
-// successor returns the voter with the longest log, of those that have responded lately. Raft drops
-// writes until that voter has caught up. successor returns raft.None if there is no such voter.
+// successor returns the voter with the longest log, of those that have responded lately and have
+// every committed entry. It returns raft.None if there is no such voter. Raft drops writes until
+// the successor has caught up, so waiting for a response is better than choosing a voter that lags.
 func successor(status raft.Status) (best uint64) {
 	for id, peer := range status.Progress { // empty unless this replica leads
-		eligible := id != status.ID && !peer.IsLearner && peer.RecentActive
+		eligible := id != status.ID && !peer.IsLearner && peer.RecentActive && peer.Match >= status.GetCommit()
 		if eligible && (best == raft.None || peer.Match > status.Progress[best].Match) {
 			best = id
 		}
