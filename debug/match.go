@@ -105,8 +105,9 @@ func (m *textMatcher) mentions(e waitlist.Parked[any]) bool {
 
 // inReason reports whether a peer's error contains the filter.
 func (m *textMatcher) inReason(id waitlist.PeerID, reason error) bool {
-	if reflect.ValueOf(reason).Kind() != reflect.Pointer {
-		return m.in(safetext.Of(reason)) // comparing other errors can panic, so do not remember them
+	if reason == nil || !reflect.ValueOf(reason).Comparable() {
+		// A nil reason would equal that of a missing result, and comparing the others would panic.
+		return m.in(safetext.Of(reason))
 	}
 	r := m.reasons[id]
 	if r.reason != reason {

@@ -155,6 +155,7 @@ func TestSearch_NamesEachPeerOnce(t *testing.T) {
 func TestSearch_PrintsTheReasonOfAPeerThatIsDownOnce(t *testing.T) {
 	list, reason := newWide(t), new(countedError)
 	list.PeerDown(7, reason)
+	list.PeerDown(8, struct{ error }{reason}) // not a pointer, like context.DeadlineExceeded
 	h := Handler(List("writes", list))
 	printsFor := func(query string) int {
 		reason.printed = 0
@@ -162,7 +163,7 @@ func TestSearch_PrintsTheReasonOfAPeerThatIsDownOnce(t *testing.T) {
 		return reason.printed
 	}
 	// The page also prints the reason for its summary, whatever the filter.
-	require.Equal(t, printsFor("&peer=typo")+1, printsFor("&text=typo"))
+	require.Equal(t, printsFor("&peer=typo")+2, printsFor("&text=typo"))
 }
 
 func TestSearch_PreparesTheTextOnce(t *testing.T) {
