@@ -47,6 +47,7 @@ type raftCluster struct {
 	members             []*raftMember
 	confirmed, rejected sim.Locked[[]string] // commands
 	submitted           sim.Set[string]      // the commands that Raft may have accepted
+	applyTime           atomic.Int64         // of each command
 	staleReads          atomic.Int64
 	heldWrites          atomic.Int64 // that have ended while they were held
 
@@ -190,6 +191,7 @@ func (c *raftCluster) start(m *raftMember) {
 	m.process.Store(p)
 	running.Go(func() {
 		p.run(ctx, config, func(ready raft.Ready) { c.saveAndSend(ctx, p, ready) }, func(index uint64, command []byte) string {
+			time.Sleep(time.Duration(c.applyTime.Load()))
 			m.appliedIndex = index
 			assert.True(c, m.applied.Add(string(command)), "a command was applied twice")
 			return "applied " + string(command)

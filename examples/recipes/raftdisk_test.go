@@ -142,15 +142,29 @@ func TestRaftNode_WritesUsuallySucceedIfEverySyncTakesTwoElectionTimeouts(t *tes
 	}
 }
 
-func TestRaftNode_WriteOfALoneVoterFailsOnlyIfItsSyncHangs(t *testing.T) {
-	setup := raftSetup{loneVoter: true, options: &raftwait.Options{Timeout: time.Minute}}
-	setup.run(t, func(c *raftCluster, leader, _ *raftProcess) {
-		time.Sleep(20 * c.electionTimeout()) // A long time without a Ready is no hang.
-		c.setSyncTimes(9 * c.electionTimeout())
-		assert.NoError(c, c.put(c.Ctx, leader))
-		c.setSyncTimes(11 * c.electionTimeout())
-		assert.ErrorIs(c, c.put(c.Ctx, leader), raftwait.ErrLeaderChanged)
-	})
+func TestRaftNode_WriteFailsOnlyIfAReadyTakesTenElectionTimeouts(t *testing.T) {
+	slowApply := func(c *raftCluster, d time.Duration) { c.applyTime.Store(int64(d)) }
+	for name, scene := range map[string]struct {
+		setup raftSetup
+		slow  func(*raftCluster, time.Duration)
+	}{
+		"a lone voter's sync":       {raftSetup{loneVoter: true}, (*raftCluster).setSyncTimes},
+		"a lone voter's apply":      {raftSetup{loneVoter: true}, slowApply},
+		"the syncs of all voters":   {raftSetup{}, (*raftCluster).setSyncTimes},
+		"a longer election timeout": {raftSetup{electionTicks: 30}, (*raftCluster).setSyncTimes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scene.setup.options = &raftwait.Options{Timeout: time.Minute}
+			scene.setup.run(t, func(c *raftCluster, leader, _ *raftProcess) {
+				time.Sleep(20 * c.electionTimeout()) // A long time without a Ready is no hang.
+				scene.slow(c, 9*c.electionTimeout())
+				assert.NoError(c, c.put(c.Ctx, leader))
+				time.Sleep(c.electionTimeout())
+				scene.slow(c, 11*c.electionTimeout())
+				assert.ErrorIs(c, c.put(c.Ctx, leader), raftwait.ErrLeaderChanged)
+			})
+		})
+	}
 }
 
 // The leader is cut off, and is always in a sync, so it steps down long after the others' election.
