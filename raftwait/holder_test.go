@@ -125,12 +125,16 @@ func TestPropose_ReleasesTwoWritesOnlyWhileRaftsQueueIsShort(t *testing.T) {
 
 func TestPropose_ReleasesAFarMorePatientCallerFirst(t *testing.T) {
 	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
-		f.jam(pass)
-		oldest, newest := f.write(), f.write()
-		f.open("other").miss() // its caller does not wait at all
-		pass(probeInterval)
+		probe := f.jam(pass)
+		oldest, middle, newest := f.write(), f.write(), f.write()
+		for range 1000 { // the patience falls slowly
+			f.open("other").miss()
+		}
+		pass(time.Millisecond)
+		f.Complete(probe.id(), "")
 		oldest.id()
-		newest.requireHeld()
+		newest.id()
+		middle.requireHeld()
 	})
 }
 
