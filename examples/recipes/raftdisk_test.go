@@ -221,3 +221,36 @@ func TestRaftNode_RecoversFromAStallUnderCallersThatRetry(t *testing.T) {
 		assert.Zero(c, failedLate.Load(), "callers that have failed, although they began 3 s after the stall")
 	})
 }
+
+// The follower gets a confirmed write and a late MsgTimeoutNow during one sync, so that its next
+// Ready has both the entry and a MsgVote.
+func TestRaftNode_AsksForNoVoteWithAnEntryThatACrashCanLose(t *testing.T) {
+	const syncTime = 10 * raftTick
+	for _, crashes := range []bool{false, true} {
+		raftSetup{electionTicks: 50}.run(t, func(c *raftCluster, leader, candidate *raftProcess) {
+			campaign, m := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum()}, candidate.member
+			m.syncTime.Store(int64(syncTime))
+			for range 2 { // The first write begins a sync, and the second waits for the next Ready.
+				require.NoError(c, c.put(c.Ctx, leader))
+				time.Sleep(syncTime / 8)
+			}
+			m.isCutOff.Store(true) // The network delays its MsgVote.
+			require.NoError(c, candidate.step(c.Ctx, campaign))
+			time.Sleep(syncTime) // It is now syncing the second write.
+			m.syncTime.Store(0)
+
+			if crashes {
+				candidate.stop()
+				c.start(m)
+				require.NoError(c, c.process(m.id).step(c.Ctx, campaign)) // in the same term, which it had not saved
+			}
+			time.Sleep(syncTime)
+			m.isCutOff.Store(false)
+			if vote := candidate.lastVote.Load(); vote != nil {
+				c.deliver(vote)
+			}
+			time.Sleep(syncTime)
+			assert.Equal(c, !crashes, c.process(m.id).leader.Load() == m.id, "it must lead only if it has the write")
+		})
+	}
+}

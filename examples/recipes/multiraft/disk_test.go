@@ -199,3 +199,36 @@ func TestTick_GoesOnWhileEachSaveAdmitsMoreWrites(t *testing.T) {
 		assert.Zero(c, leader.status().Lead)
 	})
 }
+
+// The follower gets a confirmed write and a late MsgTimeoutNow during one save, so that its next
+// Ready has both the entry and a MsgVote.
+func TestShard_AsksForNoVoteWithAnEntryThatACrashCanLose(t *testing.T) {
+	const saveTime = tick
+	for _, crashes := range []bool{false, true} {
+		withGroup(t, func(c *cluster, g *group, leader, candidate *replica) {
+			campaign := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), To: &candidate.id}
+			c.setSaveTime(candidate, saveTime)
+			for range 2 { // The first write begins a save, and the second waits for the next Ready.
+				require.NoError(c, leader.put(c.Ctx))
+				time.Sleep(saveTime / 8)
+			}
+			c.cut(candidate, true) // The network delays its MsgVote.
+			require.NoError(c, candidate.Step(campaign))
+			time.Sleep(saveTime) // It is now saving the second write.
+			c.setSaveTime(candidate, 0)
+
+			first := candidate
+			if crashes {
+				candidate = c.restart(candidate)
+				require.NoError(c, candidate.Step(campaign)) // in the same term, which it had not saved
+			}
+			time.Sleep(saveTime)
+			c.cut(candidate, false)
+			if vote := first.lastVote.Load(); vote != nil {
+				require.NoError(c, c.replica(g, hostOf(vote.GetTo())).Step(vote))
+			}
+			time.Sleep(tick)
+			assert.Equal(c, !crashes, candidate.Leader() == candidate.id, "it must lead only if it has the write")
+		})
+	}
+}
