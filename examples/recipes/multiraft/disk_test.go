@@ -169,14 +169,21 @@ func TestWrite_UsuallySucceedsIfEverySaveTakesTwoElectionTimeouts(t *testing.T) 
 }
 
 func TestWrite_OfALoneVoterFailsOnlyIfItsSaveHangs(t *testing.T) {
-	config := clusterConfig{groups: 1, loneVoter: everyGroup, options: raftwait.Options{Timeout: time.Minute}}
-	withCluster(t, config, func(c *cluster) {
-		leader := c.leader(c.all[0])
-		c.setSaveTime(leader, 9*c.electionTimeout())
-		assert.NoError(c, leader.put(c.Ctx))
-		c.setSaveTime(leader, 11*c.electionTimeout())
-		assert.ErrorIs(c, leader.put(c.Ctx), raftwait.ErrLeaderChanged)
-	})
+	for configured, hangTicks := range map[int]int{0: 10 * electionTicks, 200: 200} {
+		config := clusterConfig{groups: 1, loneVoter: everyGroup, hangTicks: configured, options: raftwait.Options{Timeout: time.Minute}}
+		withCluster(t, config, func(c *cluster) {
+			leader, hang := c.leader(c.all[0]), time.Duration(hangTicks)*tick
+			c.setSaveTime(leader, hang-2*tick)
+			assert.NoError(c, leader.put(c.Ctx))
+			c.setSaveTime(leader, 2*hang)
+			for range 2 {
+				assert.ErrorIs(c, leader.put(c.Ctx), raftwait.ErrLeaderChanged)
+				time.Sleep(2 * hang)
+			}
+			warning := fmt.Sprintf(`"shard 0": a save has hung for %d ticks, so replica 10 rejects requests until it returns`, hangTicks)
+			assert.Equal(c, 2, c.counted()[warning], "each hang must be logged once")
+		})
+	}
 }
 
 func TestTick_DoesNotStartElectionsFasterThanTheyCanBeSaved(t *testing.T) {

@@ -23,9 +23,10 @@
 // goroutine. If you run many shards, set the host's MaxWrites and MaxReads, so that slow shards do
 // not crowd out the healthy ones.
 //
-// A save that hangs costs a bounded amount of memory. Once the save has lasted for ten election
-// timeouts, and until it returns, the shard rejects its requests and pages. "Survive a hung disk"
-// in docs/logs.md explains that rule and its prices.
+// A save that hangs costs a bounded amount of memory. Once the save has lasted for
+// Config.HangTicks, and until it returns, the shard rejects its requests and pages. It also logs one
+// warning, through the Logger of its raft.Config. "Survive a hung disk" in docs/logs.md explains
+// that rule and its prices.
 //
 // # What you supply
 //
@@ -46,7 +47,7 @@
 //   - A call of Close for a replica that was removed. It may never learn of its own removal, and
 //     would stay on the host's list of unavailable logs.
 //   - The steps of "Restart a node" in docs/logs.md. In the first step, call HandOver for each
-//     shard. Close each shard after the host. Afterwards spread the leaders over the nodes again.
+//     shard. Close each shard after the host. Afterwards spread the leaders, as HandOver says.
 //
 // Open overrides these settings of Raft, on which the recipe relies:
 //

@@ -14,19 +14,25 @@ import (
 // The ticks during one Ready count as one, since Raft can send nothing until that Ready is handled.
 // Otherwise a replica with a slow disk would start a new election before it had saved the last one.
 func (s *Shard) Tick() {
+	hangBegins := false
 	s.WithRaft(func(node *raft.RawNode) {
 		if s.handling {
 			s.readyTicks++ // finishReady gives Raft the one tick
+			hangBegins = s.readyTicks == s.config.HangTicks
 		} else {
 			node.Tick()
 		}
 	})
+	if hangBegins { // the debug page will only say that the shard has no leader
+		s.logger.Warningf("%q: a save has hung for %d ticks, so replica %d rejects requests until it returns",
+			s.name, s.config.HangTicks, s.id)
+	}
 }
 
 // hungLocked reports whether a save hangs. Raft keeps every message that it wants to send until the
 // next Ready, so each input would then cost memory. Step therefore drops the peers' messages, and
 // observeLocked makes the log reject the requests.
-func (s *Shard) hungLocked() bool { return s.readyTicks >= s.hangTicks }
+func (s *Shard) hungLocked() bool { return s.readyTicks >= s.config.HangTicks }
 
 // Step processes a message from another replica.
 func (s *Shard) Step(m *raftpb.Message) (err error) {
