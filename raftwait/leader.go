@@ -12,9 +12,8 @@ func (l *Log[R]) Leader() uint64 {
 	return l.state.Leader
 }
 
-// WaitLeader is like [Log.Leader], but waits until a leader is known. If your clients do not retry,
-// call it before a write or a read, so that an election delays the request instead of rejecting it.
-// Otherwise prefer Leader, since WaitLeader counts toward no limit.
+// WaitLeader is like [Log.Leader], but waits until a leader is known. If it precedes a write or a
+// read, an election delays that request instead of rejecting it. WaitLeader counts toward no limit.
 //
 // WaitLeader fails with [ErrNoLeader] after the host's timeout. If ctx ends first, the error also
 // matches the error of ctx. On a closed log, WaitLeader fails with [waitlist.ErrClosed]. All its

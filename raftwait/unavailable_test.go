@@ -221,6 +221,18 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 	}
 }
 
+func TestUnavailable_SaysSoUntilItDropsALogWhoseFailureIsForgotten(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		f.Drop(f.write().id(), errRefused)
+		pass(time.Second) // so that the next failure is forgotten between two checks
+		f.Drop(f.write().id(), errRefused)
+		pass(31 * time.Second)
+		assert.Equal(t, []string{"shard 7: no recent failure (term 1, leader 1, commit 10, applied 10)"}, f.problems())
+		pass(5 * time.Second)
+		assert.Empty(t, f.problems())
+	})
+}
+
 func TestUnavailable_DropsALogAsSoonAsItRecovers(t *testing.T) {
 	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
 		f.write()

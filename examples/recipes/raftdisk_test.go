@@ -66,10 +66,10 @@ func (p *raftProcess) backlog() int {
 }
 
 func TestRaftNode_WhoseDiskHangsStopsGrowingPagesAndRecovers(t *testing.T) {
-	hang := time.Duration(quick.FullOrShort(300, 5)) * time.Second
+	hang := time.Duration(quick.FullOrShort(300, 12)) * time.Second
 	inEachRole(t, hang, func(c *raftCluster, hung *raftProcess) {
 		began := time.Now()
-		time.Sleep(10*c.electionTimeout() + 2*raftTick)
+		time.Sleep(c.hangsAfter() + 2*raftTick)
 		hung.member.syncTime.Store(0)
 		backlog := hung.backlog()
 		for time.Since(began) < hang-2*c.electionTimeout() {
@@ -99,7 +99,7 @@ func TestRaftNode_WhoseDiskHangsNamesEachNewLeader(t *testing.T) {
 		require.NoError(c, c.put(c.Ctx, second))
 		assert.ErrorContains(c, c.put(c.Ctx, hung), fmt.Sprintf("node %d leads", second.id))
 
-		time.Sleep(10 * c.electionTimeout()) // From now on, Raft gets no messages.
+		time.Sleep(c.hangsAfter()) // From now on, Raft gets no messages.
 		third := 6 - hung.id - second.id
 		second.node.TransferLeadership(c.Ctx, second.id, third)
 		time.Sleep(c.electionTimeout())
@@ -111,7 +111,7 @@ func TestRaftNode_WithSlowSyncsKeepsItsLeader(t *testing.T) {
 	inEachRole(t, 30*raftTick, func(c *raftCluster, slow *raftProcess) {
 		time.Sleep(10 * c.electionTimeout())
 		c.awaitLeader()
-		for range 20 { // longer than a hang takes to be noticed
+		for began := time.Now(); time.Since(began) < c.hangsAfter()*3/2; {
 			require.NotZero(c, slow.log.Leader(), "slow syncs must not add up to a hang")
 			time.Sleep(c.electionTimeout())
 		}
@@ -142,27 +142,58 @@ func TestRaftNode_WritesUsuallySucceedIfEverySyncTakesTwoElectionTimeouts(t *tes
 	}
 }
 
-func TestRaftNode_WriteFailsOnlyIfAReadyTakesTenElectionTimeouts(t *testing.T) {
+func TestRaftNode_HangsOnlyAfterTheHostsTimeoutAndTenElectionTimeouts(t *testing.T) {
 	slowApply := func(c *raftCluster, d time.Duration) { c.applyTime.Store(int64(d)) }
+	shortTimeout := &raftwait.Options{Timeout: time.Second}
 	for name, scene := range map[string]struct {
 		setup raftSetup
 		slow  func(*raftCluster, time.Duration)
+		hangs time.Duration
 	}{
-		"a lone voter's sync":       {raftSetup{loneVoter: true}, (*raftCluster).setSyncTimes},
-		"a lone voter's apply":      {raftSetup{loneVoter: true}, slowApply},
-		"the syncs of all voters":   {raftSetup{}, (*raftCluster).setSyncTimes},
-		"a longer election timeout": {raftSetup{electionTicks: 30}, (*raftCluster).setSyncTimes},
+		"a lone voter's sync":       {raftSetup{loneVoter: true}, (*raftCluster).setSyncTimes, hostTimeout},
+		"a lone voter's apply":      {raftSetup{loneVoter: true}, slowApply, hostTimeout},
+		"the syncs of all voters":   {raftSetup{}, (*raftCluster).setSyncTimes, hostTimeout},
+		"a short timeout":           {raftSetup{options: shortTimeout}, (*raftCluster).setSyncTimes, 2 * time.Second},
+		"a longer election timeout": {raftSetup{options: shortTimeout, electionTicks: 30}, (*raftCluster).setSyncTimes, 6 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			scene.setup.options = &raftwait.Options{Timeout: time.Minute}
 			scene.setup.run(t, func(c *raftCluster, leader, _ *raftProcess) {
-				time.Sleep(20 * c.electionTimeout()) // A long time without a Ready is no hang.
-				scene.slow(c, 9*c.electionTimeout())
+				time.Sleep(scene.hangs * 11 / 10) // A long time without a Ready is no hang.
+				scene.slow(c, c.timeout()*9/10)
 				assert.NoError(c, c.put(c.Ctx, leader))
 				time.Sleep(c.electionTimeout())
-				scene.slow(c, 11*c.electionTimeout())
-				assert.ErrorIs(c, c.put(c.Ctx, leader), raftwait.ErrLeaderChanged)
+
+				scene.slow(c, scene.hangs*12/10)
+				go c.put(c.Ctx, leader)
+				time.Sleep(scene.hangs * 9 / 10)
+				assert.Equal(c, leader.id, leader.log.Leader())
+				time.Sleep(scene.hangs * 2 / 10)
+				assert.Zero(c, leader.log.Leader())
+				time.Sleep(scene.hangs * 2 / 10) // the apply ends
 			})
+		})
+	}
+}
+
+// The follower asks for entries that have been compacted, and its disk hangs before the snapshot
+// arrives.
+func TestRaftNode_GetsASnapshotThatItHasDroppedAgainOnlyAfterReportSnapshot(t *testing.T) {
+	for _, omitsReports := range []bool{false, true} {
+		raftSetup{omitsReports: omitsReports}.run(t, func(c *raftCluster, leader, late *raftProcess) {
+			late.member.isCutOff.Store(true)
+			last := c.writeAndCompact(leader)
+			late.hangsAt.Store(new(time.Now()))
+			time.Sleep(raftTick)
+			late.member.isCutOff.Store(false)
+			c.deliver(&raftpb.Message{
+				Type: raftpb.MsgAppResp.Enum(), From: &late.id, To: &leader.id, Term: new(leader.node.Status().GetTerm()),
+				Reject: new(true), Index: &last, RejectHint: new(last - 1),
+			})
+			time.Sleep(c.electionTimeout())
+			require.False(c, late.member.applied.Has("x"), "step must have dropped the snapshot")
+
+			late.hangsAt.Store(nil)
+			assert.Equal(c, omitsReports, late.log.Wait(c.Ctx, last) != nil, "whether the follower stays behind")
 		})
 	}
 }

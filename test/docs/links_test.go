@@ -85,9 +85,9 @@ func TestDocs_RelativeLinksResolve(t *testing.T) {
 
 // The godoc of an earlier release cannot change, and links to these headings.
 func TestDocs_KeepTheHeadingsThatReleasedGodocLinksTo(t *testing.T) {
-	pages := map[string]string{"docs/logs.md": read(t, "docs/logs.md")}
-	for _, anchor := range []string{"fail-over", "repair-a-follower"} {
-		assert.True(t, resolves(repo, pages, "docs/logs.md", anchor), anchor)
+	for _, link := range []string{"docs/logs.md#fail-over", "docs/logs.md#repair-a-follower", "docs/errors.md#raftwait"} {
+		page, anchor, _ := strings.Cut(link, "#")
+		assert.True(t, resolves(repo, map[string]string{page: read(t, page)}, page, anchor), link)
 	}
 }
 

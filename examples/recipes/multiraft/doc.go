@@ -20,12 +20,12 @@
 // any other error, the command may still be applied.
 //
 // A slow apply delays neither other shards nor its own shard's heartbeats. An idle shard has no
-// goroutine. If you run many shards, set the host's MaxWrites and MaxReads, so that slow shards do
-// not crowd out the healthy ones.
+// goroutine. If you run many shards, set the host's timeout and limits as docs/raft.md says, so
+// that slow shards do not crowd out the healthy ones.
 //
 // A save that hangs costs a bounded amount of memory. Once the save has lasted for
 // Config.HangTicks, and until it returns, the shard rejects its requests and pages. It also logs one
-// warning, through the Logger of its raft.Config. "Survive a hung disk" in docs/logs.md explains
+// warning, through the Logger of its raft.Config. "Survive a hung disk" in docs/raft.md explains
 // that rule and its prices.
 //
 // # What you supply
@@ -46,8 +46,7 @@
 //   - Routing of writes to the leader, which a NotLeaderError names.
 //   - A call of Close for a replica that was removed. It may never learn of its own removal, and
 //     would stay on the host's list of unavailable logs.
-//   - The steps of "Restart a node" in docs/logs.md. In the first step, call HandOver for each
-//     shard. Close each shard after the host. Afterwards spread the leaders, as HandOver says.
+//   - The steps of "Restart a node" in docs/raft.md. Close each shard after the host.
 //
 // Open overrides these settings of Raft, on which the recipe relies:
 //
