@@ -189,7 +189,7 @@ func TestRaftNode_GetsASnapshotThatItHasDroppedAgainOnlyAfterReportSnapshot(t *t
 				Type: raftpb.MsgAppResp.Enum(), From: &late.id, To: &leader.id, Term: new(leader.node.Status().GetTerm()),
 				Reject: new(true), Index: &last, RejectHint: new(last - 1),
 			})
-			time.Sleep(c.electionTimeout())
+			time.Sleep(3 * raftTick) // too short for a campaign, whose Ready would end the faked hang
 			require.False(c, late.member.applied.Has("x"), "step must have dropped the snapshot")
 
 			late.hangsAt.Store(nil)

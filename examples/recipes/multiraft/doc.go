@@ -24,9 +24,9 @@
 // that slow shards do not crowd out the healthy ones.
 //
 // A save that hangs costs a bounded amount of memory. Once the save has lasted for
-// Config.HangTicks, and until it returns, the shard rejects its requests and pages. It also logs one
-// warning, through the Logger of its raft.Config. "Survive a hung disk" in docs/raft.md explains
-// that rule and its prices.
+// Config.HangTicks, and until it returns, the shard rejects its requests and pages. It also logs
+// one warning, through the Logger of its raft.Config. "Survive a hung disk" in docs/raft.md
+// explains that rule and its prices.
 //
 // # What you supply
 //
