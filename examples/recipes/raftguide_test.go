@@ -21,7 +21,7 @@ import (
 // This file holds the code for raft.Node that docs/raft.md shows, and nothing else. Its tests are
 // in raftnode_test.go and raftdisk_test.go.
 
-// hostTimeout is the default, which suits one log without limits.
+// hostTimeout is the default, which suits a host without limits.
 const hostTimeout = 10 * time.Second
 
 func newRaftHost(metrics *waitlistprom.Metrics, page *debug.Registry) *raftwait.Host[string] {
