@@ -51,8 +51,8 @@ func Example() {
 	// read: 5 <nil>
 }
 
-// An election can end or reject a read. A handler whose clients do not retry can wait for the next
-// leader, and repeat the read.
+// An election can end or reject a read. A handler can wait for the next leader, and repeat the
+// read.
 func ExampleLog_Read() {
 	host := raftwait.NewHost[string](raftwait.Options{})
 	defer host.Close()
