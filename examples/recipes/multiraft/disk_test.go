@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/raftwait"
@@ -44,6 +45,12 @@ func inEachRole(t *testing.T, saveTime time.Duration, scene func(c *cluster, g *
 				})
 			})
 		}
+	}
+}
+
+func (c *cluster) setSaveTimes(d time.Duration) {
+	for host := range hosts {
+		c.saveTime[host].Store(int64(d))
 	}
 }
 
@@ -96,7 +103,9 @@ func TestShard_WithASaveThatHangsStopsGrowingPagesAndRecovers(t *testing.T) {
 func TestShard_WithASaveThatHangsNamesEachNewLeader(t *testing.T) {
 	withGroup(t, func(c *cluster, g *group, hung, follower *replica) {
 		c.setSaveTime(hung, 3*time.Minute)
-		c.begin(hung.put)
+		time.Sleep(20 * c.electionTimeout())
+		require.Equal(c, hung.id, follower.Leader(), "an idle leader does not touch its disk")
+		assert.ErrorIs(c, hung.put(c.Ctx), waitlist.ErrTimeout)
 		c.eventually("the others have a new leader", func() bool {
 			return !slices.Contains([]uint64{0, hung.id}, follower.Leader())
 		})
@@ -151,9 +160,7 @@ func TestWrite_UsuallySucceedsIfEverySaveTakesTwoElectionTimeouts(t *testing.T) 
 		var offered, succeeded atomic.Int64
 		for range 24 {
 			withCluster(t, config, func(c *cluster) {
-				for host := range hosts {
-					c.saveTime[host].Store(int64(2 * c.electionTimeout()))
-				}
+				c.setSaveTimes(2 * c.electionTimeout())
 				defer sim.Every(interval, func(int) {
 					offered.Add(1)
 					if leader := c.leader(c.all[0]); leader != nil && leader.put(c.Ctx) == nil {
@@ -168,29 +175,50 @@ func TestWrite_UsuallySucceedsIfEverySaveTakesTwoElectionTimeouts(t *testing.T) 
 	}
 }
 
-func TestWrite_OfALoneVoterFailsOnlyIfItsSaveHangs(t *testing.T) {
-	for configured, hangTicks := range map[int]int{0: 10 * electionTicks, 200: 200} {
-		config := clusterConfig{groups: 1, loneVoter: everyGroup, hangTicks: configured, options: raftwait.Options{Timeout: time.Minute}}
-		withCluster(t, config, func(c *cluster) {
-			leader, hang := c.leader(c.all[0]), time.Duration(hangTicks)*tick
-			c.setSaveTime(leader, hang-2*tick)
-			assert.NoError(c, leader.put(c.Ctx))
-			c.setSaveTime(leader, 2*hang)
-			for range 2 {
-				assert.ErrorIs(c, leader.put(c.Ctx), raftwait.ErrLeaderChanged)
-				time.Sleep(2 * hang)
-			}
-			warning := fmt.Sprintf(`"shard 0": a save has hung for %d ticks, so replica 10 rejects requests until it returns`, hangTicks)
-			assert.Equal(c, 2, c.counted()[warning], "each hang must be logged once")
+func TestShard_HangsOnlyAfterTheHostsTimeoutAndTenElectionTimeouts(t *testing.T) {
+	const warning = `"shard 0": a save has hung, so replica 10 rejects requests until it returns`
+	for name, scene := range map[string]struct {
+		loneVoter      func(int) bool
+		timeout, hangs time.Duration
+	}{
+		"a lone voter":    {everyGroup, time.Minute, time.Minute},
+		"all voters":      {nil, time.Minute, time.Minute},
+		"a short timeout": {everyGroup, time.Second, 10 * electionTicks * tick},
+	} {
+		t.Run(name, func(t *testing.T) {
+			config := clusterConfig{groups: 1, loneVoter: scene.loneVoter, options: raftwait.Options{Timeout: scene.timeout}}
+			withCluster(t, config, func(c *cluster) {
+				for hangs := range 2 {
+					c.eventually("the group serves", func() bool { return c.serves(c.all[0]) })
+					leader := c.leader(c.all[0])
+					c.setSaveTimes(scene.hangs * 13 / 10)
+					c.begin(leader.put)
+					time.Sleep(scene.hangs * 9 / 10)
+					assert.Equal(c, leader.id, leader.Log.Leader())
+					time.Sleep(scene.hangs * 2 / 10)
+					assert.Zero(c, leader.Log.Leader())
+					c.setSaveTimes(0)
+					time.Sleep(scene.hangs)
+					assert.Equal(c, hangs+1, c.counted()[warning], "each hang must be logged once")
+				}
+			})
 		})
 	}
 }
 
+func TestWrite_OutlastsAStallOfAllDisksThatIsShorterThanTheTimeout(t *testing.T) {
+	withCluster(t, clusterConfig{groups: 1, options: raftwait.Options{Timeout: time.Minute}}, func(c *cluster) {
+		c.setSaveTimes(55 * time.Second)
+		result := c.begin(c.leader(c.all[0]).put)
+		time.Sleep(tick / 2) // Each replica begins a save.
+		c.setSaveTimes(0)
+		assert.NoError(c, <-result)
+	})
+}
+
 func TestTick_DoesNotStartElectionsFasterThanTheyCanBeSaved(t *testing.T) {
 	withGroup(t, func(c *cluster, g *group, leader, _ *replica) {
-		for host := range hosts {
-			c.saveTime[host].Store(int64(3 * c.electionTimeout()))
-		}
+		c.setSaveTimes(3 * c.electionTimeout())
 		c.kill(leader.process.number)
 		c.eventually("a survivor leads", func() bool { return c.leader(g) != nil })
 	})
