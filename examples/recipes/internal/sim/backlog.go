@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// RaftBacklog returns the total length of the slices and maps inside a raft.Node or a RawNode,
-// without its Storage. That counts the unsent messages, the unsaved entries and the pending reads,
-// whichever input has caused them. The node must be at rest.
+// RaftBacklog returns the total length of the slices and maps inside a RawNode, without its
+// Storage. That counts the unsent messages, the unsaved entries and the pending reads, whichever
+// input has caused them. The node must be at rest.
 func RaftBacklog[Node any](node Node) int { return backlog(reflect.ValueOf(node)) }
 
 func backlog(v reflect.Value) (total int) {
