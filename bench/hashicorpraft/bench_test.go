@@ -1,4 +1,4 @@
-package raft
+package hashicorpraft
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package sim
+package adaptivesim
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ func selected() (_ []scene, seeds uint64) {
 
 func TestAdaptive(t *testing.T) {
 	if quick.UnderRace() {
-		t.Skip("too slow for the race detector; run go test ./test/sim")
+		t.Skip("too slow for the race detector; run go test ./test/adaptivesim")
 	}
 	scenes, seeds := selected()
 	for _, s := range scenes {

@@ -1,9 +1,0 @@
-// Package sim measures the latency and load of fanout.Call on a simulated cluster, in virtual time.
-//
-//	go test ./test/sim                         # a few scenes
-//	go test ./test/sim -all                    # every scene, with three seeds
-//	go test ./test/sim -all -v -run Baselines  # the other policies, for comparison
-//	go test ./test/sim -v -run Plot -plot      # redraws docs/adaptive.svg
-//
-// Each replica is a queue with a few workers. Service times are log-normal, and 2% of the requests take ten times as long.
-package sim
