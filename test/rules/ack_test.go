@@ -57,6 +57,14 @@ func TestAck_ChecksMembershipInTheQuorumOfItsOwnEntry(t *testing.T) {
 	require.Equal(t, AckCounted, l.Ack(2, 4))
 }
 
+func TestAck_IsIgnoredBeforeTheAdd(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	require.Equal(t, AckUnknown, f.Ack("k", 1))
+	require.NoError(t, f.Add("k", All(1, 2), kit.Ignore))
+	require.Equal(t, AckCounted, f.Ack("k", 2), "the early ack must not count toward the quorum")
+	require.Equal(t, AckDecided, f.Ack("k", 1))
+}
+
 func TestAck_IsIgnoredAfterTheEntryHasEnded(t *testing.T) {
 	for _, ending := range kit.Endings {
 		if ending.End == EndClosed {
