@@ -1,6 +1,7 @@
 package multiraft
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -213,6 +214,44 @@ func TestWrite_OutlastsAStallOfAllDisksThatIsShorterThanTheTimeout(t *testing.T)
 		time.Sleep(tick / 2) // Each replica begins a save.
 		c.setSaveTimes(0)
 		assert.NoError(c, <-result)
+	})
+}
+
+// The disks store 200 entries a second, and get 100. The retries would then offer them 300.
+func TestShard_RecoversFromAStallUnderCallersThatRetry(t *testing.T) {
+	// The election timeout outlasts the stall by far, since a new leader would begin with a short
+	// queue.
+	config := clusterConfig{
+		groups: 1, tick: time.Second, entryTime: 5 * time.Millisecond, wantsSnapshot: never, defaultSizes: true,
+		options: raftwait.Options{Timeout: 10 * time.Second},
+	}
+	withCluster(t, config, func(c *cluster) {
+		var failedLate atomic.Int64
+		leader := c.leader(c.all[0])
+		// The stall begins with nothing committed to apply. Otherwise the log would reject writes
+		// behind those entries, and its queue would stay short.
+		stallEnds := c.Now() + 2*time.Second
+		c.setSaveTimes(2 * time.Second)
+		stop := sim.Every(10*time.Millisecond, func(int) {
+			began := c.Now()
+			for range 3 {
+				ctx, cancel := context.WithTimeout(c.Ctx, time.Second)
+				err := leader.put(ctx)
+				cancel()
+				if err == nil {
+					return
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+			if began > stallEnds+5*time.Second { // without holding, they fail until the end
+				failedLate.Add(1)
+			}
+		})
+		time.Sleep(50 * time.Millisecond) // Each replica begins a save.
+		c.setSaveTimes(0)
+		time.Sleep(10 * time.Second)
+		stop()
+		assert.Zero(c, failedLate.Load(), "callers that have failed, although they began 5 s after the stall")
 	})
 }
 
