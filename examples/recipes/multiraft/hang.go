@@ -9,7 +9,7 @@ import "time"
 // the log reject the requests.
 type hangWatch struct {
 	minTicks int           // ten election timeouts, so that a slow disk is not mistaken for a hung one
-	minTime  time.Duration // the host's timeout, so that no request fails that could still succeed
+	minTime  time.Duration // the host's timeout, so that a shorter stall fails no request
 
 	ticks     int       // during the current Ready
 	firstTick time.Time // most Readys end before a tick, and so never read the clock

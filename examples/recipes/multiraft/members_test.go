@@ -2,6 +2,8 @@ package multiraft
 
 import (
 	"context"
+	"errors"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,6 +153,42 @@ func TestStep_CastsNoVoteWithAnEmptyStorage(t *testing.T) {
 		require.True(c, c.add(g, wiped.process.number))
 		assert.Equal(c, "v1", c.replica(g, wiped.process.number).get())
 	})
+}
+
+func TestShard_WithTwoVotersRecoversFromALostDiskOnACopyOfTheOther(t *testing.T) {
+	for _, leaderLosesIt := range []bool{false, true} {
+		withGroup(t, func(c *cluster, g *group, lost, third *replica) {
+			require.True(c, c.change(g, raftpb.ConfChangeRemoveNode, third.id))
+			c.destroy(g, third.process.number)
+			require.NoError(c, lost.put(c.Ctx))
+			other := c.follower(g)
+			if !leaderLosesIt {
+				lost, other = other, lost
+			}
+			c.kill(lost.process.number)
+			c.kill(other.process.number)
+			g.disks[lost.process.number].Store(&disk{MemoryStorage: c.copyOf(other.disk), id: lost.id})
+			c.start(lost.process.number)
+			c.start(other.process.number)
+			lost = c.replica(g, lost.process.number)
+			c.eventually("it serves reads", func() bool { return lost.fetch(c.Ctx) == nil })
+			assert.Equal(c, "v1", lost.get())
+			c.eventually("the group serves", func() bool { return c.serves(g) })
+		})
+	}
+}
+
+func (c *cluster) copyOf(d *disk) *raft.MemoryStorage {
+	copied := raft.NewMemoryStorage()
+	state, _, _ := d.InitialState() // these calls of a MemoryStorage never fail
+	snapshot, _ := d.Snapshot()
+	last, _ := d.LastIndex()
+	require.NoError(c, errors.Join(copied.ApplySnapshot(snapshot), copied.SetHardState(state)))
+	if first := snapshot.GetMetadata().GetIndex() + 1; first <= last {
+		entries, err := d.Entries(first, last+1, math.MaxUint64)
+		require.NoError(c, errors.Join(err, copied.Append(entries)))
+	}
+	return copied
 }
 
 // After its restart, the leader would need the vote of the empty replica.
