@@ -7,11 +7,9 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/waitlist-go/waitlist/examples/pebblestore/members"
 	"github.com/waitlist-go/waitlist/examples/pebblestore/members/memberspb"
 )
 
@@ -158,12 +156,7 @@ func (s *simulation) goBack(name string) {
 	if len(witnesses) > 0 {
 		s.disks[name] = old
 		s.startWith(s.someNames(), []string{pick(s, witnesses)}, name)
-		select {
-		case err := <-s.node(name).ran:
-			assert.ErrorIs(s.t, err, members.ErrLostWrites)
-		case <-time.After(10 * time.Second):
-			assert.Fail(s.t, "a storage that went back was not refused", name)
-		}
+		s.node(name).mustBeRefused(s.t)
 		s.crash(name)
 	}
 	s.disks[name] = own

@@ -121,7 +121,9 @@ func (g *Group) exchangeWith(ctx context.Context, quorum waitlist.Quorum, toCall
 	request := &pb.ExchangeRequest{Members: g.View().Members, ToCall: toCall}
 	responses, err := g.exchange.DoQuorum(ctx, always(quorum), request)
 	for _, members := range responses {
-		err = errors.Join(err, g.adopt(ctx, members))
+		if err := g.adoptWithin(ctx, timeout, members); err != nil {
+			return err
+		}
 	}
 	return err
 }

@@ -6,12 +6,13 @@ package members
 // start, the replica serves once a majority of the members has responded without a higher mark.
 //
 // That is enough, because the mark is stored with the data. A storage that has lost nothing thus
-// never gets back a higher mark than its own, and one that was created again, restored or cut short
-// gets one from any peer that it has greeted since. Three details keep that proof from fading:
+// never gets back a higher mark than its own. One that was created again, restored or cut short
+// gets one from any peer that has seen a mark which it has lost. That proof fades if no such peer
+// responds until the mark has risen as far again. Three details make that unlikely:
 //
-//   - The mark does not rise before the confirmation, or a node could overtake its former self.
+//   - The mark does not rise before the confirmation.
 //   - A node saves the proof, or it could start again at a time when that peer is away.
-//   - A node without members needs a response from every node that it knows, and not only from a
+//   - A new cluster needs a response from every node that has an address, and not only from a
 //     majority, since any node that is away may have the data of an existing cluster.
 //
 // Greetings also carry the members, so that an idle node learns of a change.
@@ -115,7 +116,7 @@ func (g *Group) findMissing(view *View, responses map[string]greeted) (missing [
 		case response.err != nil:
 			causes = append(causes, fmt.Errorf("%q: %w", name, response.err))
 		case !proto.Equal(response.members, view.Members):
-			causes = append(causes, fmt.Errorf("%q has the members %q, and not %q", name, namesIn(response.members), namesIn(view.Members)))
+			causes = append(causes, fmt.Errorf("%q has %s, and not %s", name, describe(response.members), describe(view.Members)))
 		default:
 			continue
 		}
@@ -125,6 +126,10 @@ func (g *Group) findMissing(view *View, responses map[string]greeted) (missing [
 		return nil, nil
 	}
 	return missing, fmt.Errorf("%s, and lacks %q: %w", rule, missing, errors.Join(causes...))
+}
+
+func describe(m *pb.Members) string {
+	return fmt.Sprintf("the members %q of epoch %d", namesIn(m), m.Epoch)
 }
 
 // keepGreeting returns only with an error.

@@ -173,7 +173,8 @@ func always(q waitlist.Quorum) func(waitlist.Quorum) waitlist.Quorum {
 }
 
 // SetAddresses replaces the addresses of the peers, as the node's SetMembers does. It changes
-// nothing if a member would have no address. Calls of SetAddresses must not overlap.
+// nothing if a member would have no address. If ctx ends first, call SetAddresses again. Its calls
+// must not overlap.
 func (g *Group) SetAddresses(ctx context.Context, addresses map[string]string) error {
 	if missing := g.withoutAddress(addresses, namesIn(g.View().Members)); len(missing) > 0 {
 		return fmt.Errorf("the members %q have no address", missing)
@@ -222,6 +223,13 @@ func (g *Group) adopt(ctx context.Context, members *pb.Members) error {
 		}
 		return err
 	})
+}
+
+// adoptWithin is adopt for a call that a client waits for, which must fail if the disk hangs.
+func (g *Group) adoptWithin(ctx context.Context, limit time.Duration, members *pb.Members) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return g.adopt(ctx, members)
 }
 
 // isLater reports whether members belong to this node's cluster, and follow the node's own.
@@ -275,13 +283,23 @@ func (g *Group) Close(ctx context.Context) error {
 	})
 }
 
+// withTurn runs f while no other call does. If ctx ends first, as it can while the disk hangs, f
+// may still finish in the background.
 func (g *Group) withTurn(ctx context.Context, f func() error) error {
+	result := make(chan error, 1)
 	select {
 	case g.turn <- struct{}{}:
-		defer func() { <-g.turn }()
-		return f()
+		go func() {
+			defer func() { <-g.turn }()
+			result <- f()
+		}()
 	case <-ctx.Done():
-		return fmt.Errorf("the members are still being saved: %w", ctx.Err())
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("the disk of %q has not saved the members yet: %w", g.name, ctx.Err())
 	}
 }
 

@@ -125,6 +125,14 @@ func TestGroup_UsesNothingThatItHasNotSaved(t *testing.T) {
 	})
 }
 
+func TestView_MembersWithoutAnAddressStillCountTowardTheSizeOfAMajority(t *testing.T) {
+	runAlone(t, func(t *testing.T, g *Group, _ *memoryDisk) {
+		quorum, ids := g.majority([]string{"a", "b", "c", "d", "e"}, []string{"d", "e"}), g.node.Roster().IDs
+		assert.Equal(t, waitlist.Undecided, quorum.Verdict(ids("a", "b"), nil))
+		assert.Equal(t, waitlist.Reached, quorum.Verdict(ids("a", "b", "c"), nil))
+	})
+}
+
 func TestVote_AcceptorPromisesEachBallotOnceAndKeepsItsProposal(t *testing.T) {
 	runAlone(t, func(t *testing.T, g *Group, _ *memoryDisk) {
 		from, proposal := g.View().Members, successor(g.View(), onlyA, []string{"b"})
@@ -153,12 +161,14 @@ func TestVote_AcceptorPromisesEachBallotOnceAndKeepsItsProposal(t *testing.T) {
 }
 
 func TestForce_BadSurvivorsChangeNothing(t *testing.T) {
-	runAlone(t, func(t *testing.T, _ *Group, disk *memoryDisk) {
+	runAlone(t, func(t *testing.T, g *Group, disk *memoryDisk) {
+		require.NoError(t, g.Enter(t.Context(), successor(g.View(), onlyA, []string{"b", "c"})))
 		stored := disk.value
 		for want, survivors := range map[string][]string{
 			"a set must have":                     nil,
 			"must include this node":              {"b"},
 			`["d" "e"] are not among the members`: {"a", "d", "e"},
+			"name one or two survivors":           {"a", "b", "c"},
 		} {
 			err := Force(disk, "a", survivors)
 			assert.ErrorIs(t, err, ErrBadNames)

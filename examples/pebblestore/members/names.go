@@ -69,7 +69,7 @@ func malformed(fault string) error {
 }
 
 // namesIn returns the current and the next members as one set.
-func namesIn(m *pb.Members) []string { return union(m.Current, m.Next) }
+func namesIn(m *pb.Members) []string { return union(m.GetCurrent(), m.GetNext()) }
 
 func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))

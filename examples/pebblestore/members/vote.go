@@ -34,9 +34,9 @@ func (g *Group) choose(ctx context.Context, from *View, proposal *pb.Members) er
 		case err != nil:
 			return fmt.Errorf("vote: %w", err)
 		case result.Granted:
-			return g.adopt(ctx, chosen)
+			return g.adoptWithin(ctx, voteTimeout, chosen)
 		case result.Members.Epoch > from.Epoch:
-			return g.adopt(ctx, result.Members)
+			return g.adoptWithin(ctx, voteTimeout, result.Members)
 		}
 		ballot = max(ballot, result.Vote.GetPromised()) + 1
 		pause(ctx, rand.N(timeout/2)) // so that two proposers do not keep outbidding each other
@@ -79,7 +79,10 @@ func (g *Group) serveVote(ctx context.Context, r *pb.VoteRequest) (*pb.VoteRespo
 		response.Members, response.Vote = state.Members, state.Vote
 		return nil
 	})
-	return response, err
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
 }
 
 // answer returns an acceptor's vote after a request.
