@@ -19,7 +19,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
 	"github.com/waitlist-go/waitlist/examples/pebblestore/kvpb"
-	"github.com/waitlist-go/waitlist/examples/pebblestore/members"
 )
 
 // The recipe pebbleStorage of commit 3313c0d wrote testdata/v1, and pebblestore of commit 54104c2
@@ -100,7 +99,7 @@ func TestFormat_EveryEarlierRowIsReadWrittenBackCaughtUpAndCopied(t *testing.T) 
 	}
 }
 
-func TestFormat_UpgradeCanBeUndoneUntilAllMembersHaveMetOrOneIsForced(t *testing.T) {
+func TestFormat_UpgradeCanBeUndoneUntilAllMembersInTheFileHaveMet(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *cluster) {
 		c.giveSample("testdata/v2", ".")
 		a, _ := c.only("a", "b")
@@ -108,10 +107,19 @@ func TestFormat_UpgradeCanBeUndoneUntilAllMembersHaveMetOrOneIsForced(t *testing
 		assert.Error(t, err)
 		assert.True(t, c.isVersion2("a") && c.isVersion2("b"))
 
-		c.force("a", three) // c is lost
-		c.startAll("a")
-		assert.Equal(t, "in the log", c.node("b").mustGet(t, "log"))
+		c.first = []string{"a", "b"} // c is lost
+		_, b := c.only("a", "b")
+		assert.Equal(t, "in the log", b.mustGet(t, "log"))
 		assert.False(t, c.isVersion2("a") || c.isVersion2("b"))
+	})
+}
+
+func TestFormat_EarlierStorageCanBeForced(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		c.giveSample("testdata/v2", ".")
+		c.force("a", onlyA)
+		c.startAll("a")
+		assert.Equal(t, "in the log", c.node("a").mustGet(t, "log"))
 	})
 }
 
@@ -142,13 +150,4 @@ func TestFormat_EarlierProgramCanCallNoMethod(t *testing.T) {
 			assert.Equal(t, codes.Unimplemented, status.Code(err), name)
 		}
 	})
-}
-
-// force stops a node, and gives it other members.
-func (c *cluster) force(name string, survivors []string) {
-	c.crash(name)
-	s, err := openStorage(c.disks[name], "db", identityOf(name))
-	require.NoError(c.t, err)
-	defer s.db.Close()
-	require.NoError(c.t, members.Force(s, name, survivors))
 }

@@ -8,9 +8,10 @@ package members
 // That is enough, because the mark is stored with the data. A storage that has lost nothing thus
 // never gets back a higher mark than its own. One that was created again, restored or cut short
 // gets one from any peer that has seen a mark which it has lost. That proof fades if no such peer
-// responds until the mark has risen as far again. Three details make that unlikely:
+// responds until the mark has risen as far again. Four details make that unlikely:
 //
 //   - The mark does not rise before the confirmation.
+//   - A mark counts only in its cluster, so a new cluster under old names cannot outgrow the proof.
 //   - A node saves the proof, or it could start again at a time when that peer is away.
 //   - A new cluster needs a response from every node that has an address, and not only from a
 //     majority, since any node that is away may have the data of an existing cluster.
@@ -106,7 +107,7 @@ func (g *Group) findMissing(view *View, responses map[string]greeted) (missing [
 	needed, mayMiss, rule := view.Current, (len(view.Current)-1)/2, "it needs a majority of the members"
 	if view.Epoch == 0 {
 		needed = union(view.Current, slices.Collect(maps.Keys(responses)))
-		mayMiss, rule = 0, "a new cluster needs every node that has an address"
+		mayMiss, rule = 0, "without stored members it needs every node that has an address"
 	}
 	var causes []error
 	for _, name := range without(needed, g.name) {
@@ -204,8 +205,12 @@ func (g *Group) hear(ctx context.Context, theirs *pb.Greeting) error {
 		return err
 	}
 	ours := g.greetingFor(theirs.Name)
-	if theirs.YourMark > ours.Mark {
-		g.proveLoss(fmt.Errorf("its mark is %d, but %q has seen %d", ours.Mark, theirs.Name, theirs.YourMark))
+	mark := ours.Mark
+	if !slices.Equal(theirs.Members.First, ours.Members.First) {
+		mark = 0 // in the peer's cluster, this storage has never served
+	}
+	if theirs.YourMark > mark {
+		g.proveLoss(fmt.Errorf("its mark is %d, but %q has seen %d", mark, theirs.Name, theirs.YourMark))
 	}
 	if err := g.checkIntact(); err != nil {
 		return err

@@ -20,7 +20,8 @@
 //     and only if it has lost more than its last seconds. That node must respond before the
 //     storage has served again for as long as it went back.
 //   - [Force] accepts a loss.
-//   - New nodes that know only of each other are a new cluster, whatever their names.
+//   - New nodes that know only of each other are a new cluster. One that has the name of a member
+//     counts as that member until the other members have greeted it.
 //
 // # What a store must supply
 //

@@ -17,35 +17,34 @@ import (
 // missedEpochs is more than a member can have missed: a change takes two.
 const missedEpochs = 1000
 
-// Force makes one or two survivors the members of the stopped node with that name and disk, for a
-// cluster that has lost its majority. It accepts the loss of the writes that those survivors lack,
-// even after [ErrLostWrites]. Call it on one survivor only, and first stop all other members for
-// good.
-//
-// If the disk has no members yet, survivors may be any number of names. Force then begins the
-// cluster without waiting for all of them.
-func Force(disk Disk, name string, survivors []string) error {
+// Force makes one or two survivors the members of a stopped node, for a cluster that has lost its
+// majority. It accepts the loss of the writes that those survivors lack, even after
+// [ErrLostWrites]. Call it once, on one survivor, after you have stopped every node that is not
+// among the survivors for good. Force uses only the Name, the Disk and HasData of c.
+func Force(c Config, survivors []string) error {
 	set, err := sortedSet(survivors)
 	if err != nil {
 		return err
 	}
-	if !slices.Contains(set, name) {
-		return fmt.Errorf("%w: %q must include this node", ErrBadNames, set)
-	}
-	state, err := load(disk)
+	state, err := load(c.Disk)
 	if err != nil {
 		return err
 	}
 	old := state.Members
-	switch added := without(without(set, name), namesIn(old)...); {
-	case old.GetEpoch() == 0:
-		old = &pb.Members{First: set}
-	case len(added) > 0:
-		return fmt.Errorf("%w: %q are not among the members %q; add them afterward", ErrBadNames, added, namesIn(old))
+	if old.GetEpoch() == 0 {
+		old = &pb.Members{First: set} // the storage is new, or of a program that stored no members
+	}
+	switch added := without(without(set, c.Name), namesIn(old)...); {
+	case !slices.Contains(set, c.Name):
+		return fmt.Errorf("%w: %q must include this node", ErrBadNames, set)
 	case len(set) > 2:
 		return fmt.Errorf("%w: a majority of %q could lack data; name one or two survivors", ErrBadNames, set)
+	case !c.HasData && !slices.Contains(namesIn(old), c.Name):
+		return fmt.Errorf("%w: %q is no survivor, since it is not a member and has no data", ErrBadNames, c.Name)
+	case old.Epoch > 0 && len(added) > 0:
+		return fmt.Errorf("%w: %q are not among the members %q; add them afterward", ErrBadNames, added, namesIn(old))
 	}
 	slog.Info("forcing the members", "from", namesIn(old), "to", set)
 	forced := &pb.Members{Epoch: old.Epoch + missedEpochs, Current: set, First: old.First}
-	return save(disk, &pb.State{Members: forced, Marks: state.Marks})
+	return save(c.Disk, &pb.State{Members: forced, Marks: state.Marks})
 }

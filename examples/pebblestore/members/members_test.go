@@ -165,14 +165,17 @@ func TestForce_BadSurvivorsChangeNothing(t *testing.T) {
 		require.NoError(t, g.Enter(t.Context(), successor(g.View(), onlyA, []string{"b", "c"})))
 		stored := disk.value
 		for want, survivors := range map[string][]string{
-			"a set must have":                     nil,
-			"must include this node":              {"b"},
-			`["d" "e"] are not among the members`: {"a", "d", "e"},
-			"name one or two survivors":           {"a", "b", "c"},
+			"a set must have":                 nil,
+			"must include this node":          {"b"},
+			`["d"] are not among the members`: {"a", "d"},
+			"name one or two survivors":       {"a", "b", "c"},
 		} {
-			err := Force(disk, "a", survivors)
+			err := Force(Config{Name: "a", Disk: disk}, survivors)
 			assert.ErrorIs(t, err, ErrBadNames)
 			assert.ErrorContains(t, err, want)
+		}
+		for _, disk := range []Disk{disk, new(memoryDisk)} { // that of a spare, and a new one
+			assert.ErrorContains(t, Force(Config{Name: "d", Disk: disk}, []string{"d"}), `"d" is no survivor`)
 		}
 		assert.Equal(t, stored, disk.value)
 	})
