@@ -73,6 +73,9 @@ func (l *WaitingList[K]) newTracker() *window.Tracker {
 				peers = append(peers, p.Evidence)
 			}
 		}
+		if cap(peers) > 8*max(len(peers), 8) { // most peers have left, so release their memory
+			peers, sums = slices.Clone(peers), map[uint64]peermap.Total{}
+		}
 		return window.Calls{Succeeded: succeeded, All: calls + l.engine.rejected.Load()}, peers
 	})
 }

@@ -338,3 +338,39 @@ func TestMemory_IsReleasedAsTheListDrains(t *testing.T) {
 		}
 	}
 }
+
+// Each peer has nacked a request in every shard.
+func TestMemory_IsReleasedAsTrackedPeersRetire(t *testing.T) {
+	if quick.UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const peers, staying = 2000, 5
+	clock := NewFakeClock(kit.StartTime)
+	l := New[int](Options{Clock: clock, Shards: 4, TrackPeers: true})
+	callAll := func(peers []PeerID) {
+		for key := range 40 {
+			require.NoError(t, l.Add(key, AtLeast(1, peers...), kit.Ignore))
+			for _, peer := range peers {
+				l.Nack(key, peer, kit.ErrTest)
+			}
+			clock.Advance(time.Second) // the list sums its totals every few seconds
+		}
+	}
+	callAll(kit.PeerRange(1, staying))
+	before := kit.HeapInUse()
+
+	callAll(kit.PeerRange(1, peers))
+	for _, peer := range kit.PeerRange(staying+1, peers-staying) {
+		l.PeerDown(peer, kit.ErrTest)
+		l.PeerUp(peer)
+	}
+	callAll(kit.PeerRange(1, staying))
+	assert.Less(t, kit.HeapInUse()-before, int64(128<<10))
+
+	require.Len(t, l.PeerHealth(), staying)
+	for _, p := range l.PeerHealth() {
+		assert.EqualValues(t, 120, p.Requests, "a peer that stays must keep its totals")
+		assert.EqualValues(t, 120, p.Failures, "a peer that stays must keep its nacks")
+	}
+	require.NoError(t, l.Close())
+}
