@@ -332,6 +332,15 @@ func (c *logCluster) connect(p *primary, peer string) (remove func()) {
 	return remove
 }
 
+// shrink removes a follower by the steps of README.md.
+func (c *logCluster) shrink(p *primary, follower string) {
+	c.members = slices.DeleteFunc(slices.Clone(c.members), func(node string) bool { return node == follower })
+	c.config.quorum = waitlist.Majority(sim.Roster.IDs(c.members...)...)
+	_, err := p.commits.SetQuorum(c.config.quorum, nil)
+	require.NoError(c, err)
+	c.remove[sim.At[*primary]{Peer: follower, What: p}]()
+}
+
 // mustWrite makes n writes, one after another, and returns their entries.
 func (c *logCluster) mustWrite(p *primary, n int) (entries []logEntry) {
 	for range n {
