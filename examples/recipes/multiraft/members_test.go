@@ -178,6 +178,31 @@ func TestShard_WithTwoVotersRecoversFromALostDiskOnACopyOfTheOther(t *testing.T)
 	}
 }
 
+// The leader applies the removal late, so the removed voter's ack still commits the next entry.
+func TestShard_WithTwoVotersHasAWriteOnBothOnlyIfItBeganAfterTheChange(t *testing.T) {
+	withGroup(t, func(c *cluster, g *group, leader, other *replica) {
+		removed := c.replica(g, 3-leader.process.number-other.process.number)
+		c.cut(other, true)
+		c.applyHangs[leader.process.number].Store(true)
+		blocker := c.begin(leader.put)
+		change := c.begin(func(ctx context.Context) error {
+			return leader.ChangeMembers(ctx, raftpb.ConfChangeRemoveNode, removed.id)
+		})
+		duringChange := c.begin(leader.put)
+		time.Sleep(tick / 2)
+		c.applyHangs[leader.process.number].Store(false)
+		require.NoError(c, errors.Join(<-blocker, <-change, <-duringChange))
+		confirmed := leader.machine().index
+		stored, _ := other.disk.LastIndex()
+		assert.Less(c, stored, confirmed, "the write must have committed without the other voter")
+
+		c.cut(other, false)
+		require.NoError(c, leader.put(c.Ctx))
+		stored, _ = other.disk.LastIndex()
+		assert.Greater(c, stored, confirmed)
+	})
+}
+
 func (c *cluster) copyOf(d *disk) *raft.MemoryStorage {
 	copied := raft.NewMemoryStorage()
 	state, _, _ := d.InitialState() // these calls of a MemoryStorage never fail
