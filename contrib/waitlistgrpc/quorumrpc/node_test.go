@@ -3,9 +3,12 @@ package quorumrpc_test
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -163,6 +166,48 @@ func TestSetMembersWaitsForEarlierCallsAndRetiresPeers(t *testing.T) {
 		assert.False(c, isConnected("d"), "a second SetMembers must finish the retirement")
 		assert.NoError(c, a.putAll("row"), "a retired peer can return at its old address")
 	})
+}
+
+// Under load, c, d and e replace each other in turn, so each of them also returns.
+func TestRoster_MayForgetAPeerOnceSetMembersHasRetiredIt(t *testing.T) {
+	for _, forgets := range []bool{false, true} {
+		run(t, func(c *cluster) {
+			a := c.start("a", "b", "c", "d", "e")[0]
+			c.setLatency(50*time.Millisecond, "c", "d", "e")
+			firstID := a.Roster().ID("c")
+			var callers sync.WaitGroup
+			var done atomic.Bool
+			for range 3 {
+				callers.Go(func() {
+					for !done.Load() {
+						responses, err := a.write.DoQuorum(c.Context(), all, say("row"))
+						if !assert.NoError(c, err) || !assert.Len(c, responses, 3) {
+							return
+						}
+					}
+				})
+			}
+			former := "c"
+			for _, next := range []string{"d", "e", "c", "d", "e", "c"} {
+				members := []string{"a", "b", next}
+				assert.NoError(c, a.SetMembers(c.Context(), addressesOf(members...), [][]string{members}))
+				if forgets {
+					a.Roster().Forget(former)
+				}
+				former = next
+			}
+			done.Store(true)
+			callers.Wait()
+
+			known := slices.Sorted(maps.Values(maps.Collect(a.Roster().All())))
+			if forgets {
+				assert.Equal(c, abc, known)
+			} else {
+				assert.Equal(c, firstID, a.Roster().ID("c"), "an id must not change by itself")
+			}
+			assert.Len(c, a.write.List().PeerHealth(), 3)
+		})
+	}
 }
 
 func TestSetMembers_AppliesEvenIfItsContextHasEnded(t *testing.T) {
