@@ -103,6 +103,8 @@ func AtLeastOf(n int, parts ...Quorum) Quorum {
 // Answered returns a quorum that is met when the peers that have responded meet q, whether they
 // acked or nacked. Use Answered to scatter a request and gather the responses. The quorum is never
 // [Unreachable], and its commit index is the same as that of q.
+//
+// An Add is still rejected with [ErrUnreachable] if the members that are down meet q by themselves.
 func Answered(q Quorum) Quorum { return planned(threshold.Answered(q.tree())) }
 
 // External returns a quorum without members, for a request that no peer decides. End such a request

@@ -188,6 +188,9 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 // If pipeline.RunLog streams the log to the peer, RunLog detects the loss when it reconnects, and
 // withdraws the acks of the lost entries. The peer then needs a new id only if it votes in
 // elections: see [github.com/waitlist-go/waitlist/pipeline.ErrMissingEntries].
+//
+// If your protocol lets a peer's index fall, as that of a PostgreSQL standby may, keep each peer's
+// latest index yourself, and call Advance with [Quorum.CommittedIndex] in place of Ack.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	return w.ackAndUnlock(w.lock(), index, peer)
 }

@@ -109,6 +109,22 @@ func TestPeers_CloseThatLeavesRecvBlockedHoldsUpAMoveRetireAndShutdown(t *testin
 	}
 }
 
+func TestStart_MustFollowASetQuorumThatAddsThePeer(t *testing.T) {
+	for _, startsAgain := range []bool{false, true} {
+		inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+			n.write(waitlist.All(1), 1)
+			joiner := n.startDisk(2, 0, 0)
+			_, err := n.list.SetQuorum(n.lastKey, waitlist.All(2))
+			require.NoError(n, err)
+			if startsAgain {
+				n.peers.Start(2, pipeline.Local(joiner.store))
+			}
+			sleep(time.Minute)
+			assert.Equal(n, startsAgain, n.succeeded.Load() == 1, "whether the write has succeeded")
+		})
+	}
+}
+
 func TestStart_WorksUntilTheListIsDone(t *testing.T) {
 	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
 		n.write(waitlist.All(1), 1)
@@ -197,6 +213,22 @@ func TestRetire_PeerDownShortensTheWaitForADeadPeer(t *testing.T) {
 		assert.NoError(n, <-retired)
 		assert.Empty(n, n.list.Peers())
 	})
+}
+
+func TestRetire_OfADeadPeerFailsARequestThatNeedsItUnlessItGetsANewQuorum(t *testing.T) {
+	for _, setsQuorum := range []bool{false, true} {
+		inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+			n.startDisk(1, 0, 0)
+			n.startDisk(2, 0, 0).inject(failAlways)
+			n.write(waitlist.All(1, 2), 1)
+			if setsQuorum {
+				_, err := n.list.SetQuorum(n.lastKey, waitlist.All(1))
+				require.NoError(n, err)
+			}
+			require.NoError(n, <-n.retire(2))
+			assert.Equal(n, setsQuorum, n.succeeded.Load() == 1, "whether the write has succeeded")
+		})
+	}
 }
 
 func TestRetire_FailsIfThePeerIsStartedAgain(t *testing.T) {

@@ -66,6 +66,23 @@ func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
 	}
 }
 
+func TestPeerUp_RetiringADeadPeerFailsARequestThatNeedsItUnlessItGetsANewQuorum(t *testing.T) {
+	for setsQuorum, want := range map[bool]End{false: EndTimedOut, true: EndReached} {
+		var outs kit.Recorder[string]
+		f := kit.NewKeyedFixture(Options{Timeout: time.Second})
+		require.NoError(t, f.Add("k", All(1, 2), outs.Record))
+		f.Ack("k", 1)
+		if setsQuorum {
+			_, err := f.SetQuorum("k", All(1))
+			require.NoError(t, err)
+		}
+		f.Clock.Advance(2 * time.Second)
+		f.PeerDown(2, kit.ErrTest)
+		f.PeerUp(2)
+		require.Equal(t, want, outs.TakeOne(t).End)
+	}
+}
+
 func TestPeerUp_RetryStillGetsThePayloadOfARetiringPeer(t *testing.T) {
 	const timeout, retention = time.Second, time.Minute
 	clock, peers := NewFakeClock(kit.StartTime), NewRoster("ams", "lon")

@@ -3,11 +3,14 @@ package rules
 import (
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
@@ -182,6 +185,48 @@ func TestSetQuorum_RemainingMembersKeepTheirResponses(t *testing.T) {
 	require.Positive(t, kept, "the run is too short: no member stayed after it had responded")
 	require.Positive(t, dropped, "the run is too short: no member left after it had responded")
 	kit.CheckCounters(t, f.WaitingList)
+}
+
+// A peer joins after a request has read the quorum, and before the request is parked.
+func TestSetQuorum_OfAllEntriesMissesNoRequestThatIsBeingParked(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	var mu sync.Mutex
+	current := All(1)
+	change := func(q Quorum) {
+		mu.Lock()
+		defer mu.Unlock()
+		current = q
+		for p := range l.All() {
+			_, err := l.SetQuorum(p.Key, q)
+			assert.NoError(t, err)
+		}
+	}
+
+	var changing sync.WaitGroup
+	mu.Lock()
+	read := current
+	changing.Go(func() { change(All(1, 2)) })
+	for range 1000 { // without the lock, the change would run here
+		runtime.Gosched()
+	}
+	require.NoError(t, l.Add(1, read, kit.Ignore))
+	mu.Unlock()
+	changing.Wait()
+	assert.Equal(t, AckCounted, l.Ack(1, 1), "the Add has succeeded without the new member")
+
+	read = current
+	change(All(1, 2, 3))
+	_, err := l.Wait(t.Context(), 2, read, func() error {
+		mu.Lock()
+		_, err := l.SetQuorum(2, current)
+		mu.Unlock()
+		l.Ack(2, 1)
+		assert.Equal(t, AckCounted, l.Ack(2, 2), "the Wait has succeeded without the new member")
+		l.Ack(2, 3)
+		return err
+	})
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
 }
 
 func TestSetQuorum_RacingAcksEndTheEntryOnce(t *testing.T) {

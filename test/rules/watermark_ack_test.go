@@ -326,3 +326,23 @@ func TestClose_AckAndAdvanceStillMoveTheWatermark(t *testing.T) {
 	list.Advance(2)
 	require.Equal(t, 2, list.Watermark())
 }
+
+// Peer 1 reports 5 and then falls back to 2, before peer 2 reports 5.
+func TestAdvance_WithCommittedIndexCountsOnlyThePeersLatestIndexes(t *testing.T) {
+	acked, advanced := NewWatermarkList(uint64(0), Options{}), NewWatermarkList(uint64(0), Options{})
+	kit.MustSetQuorum(t, acked, kit.MajorityOf3)
+	acked.Appended(5)
+	latest := map[PeerID]uint64{}
+	report := func(peer PeerID, index uint64) {
+		acked.Ack(index, peer)
+		latest[peer] = index
+		advanced.Advance(kit.MajorityOf3.CommittedIndex(func(peer PeerID) uint64 { return latest[peer] }))
+	}
+	report(1, 5)
+	report(1, 2)
+	report(2, 5)
+	require.EqualValues(t, 5, acked.Watermark(), "Ack never lowers a peer's index")
+	require.EqualValues(t, 2, advanced.Watermark())
+	report(3, 5)
+	require.EqualValues(t, 5, advanced.Watermark())
+}
