@@ -145,7 +145,8 @@ func (g *Group) serveExchange(ctx context.Context, r *pb.ExchangeRequest) (*pb.M
 
 // Enter brings this replica to the epoch of a caller that wants to scan its data. After a nil
 // result, the replica has all that it has ever acked in an earlier epoch, and counts toward no
-// further call of such an epoch. Enter fails if the caller is behind, or the replica does not serve.
+// further call of such an epoch. Enter fails if the caller is behind, or if the replica does not
+// serve.
 func (g *Group) Enter(ctx context.Context, callers *pb.Members) error {
 	if err := g.reach(ctx, callers); err != nil {
 		return err

@@ -95,7 +95,8 @@ func (g *Group) confirm(ctx context.Context) error {
 				return err
 			}
 		default:
-			return g.update(ctx, g.raiseMark) // so that a storage that has served is never like a new one
+			// A storage that has served must never have the mark of a new one.
+			return g.update(ctx, g.raiseMark)
 		}
 	}
 	return ctx.Err()
