@@ -15,9 +15,9 @@ require (
 	github.com/puzpuzpuz/xsync/v4 v4.5.0
 	github.com/stretchr/testify v1.12.1
 	github.com/tidwall/btree v1.8.2
-	github.com/waitlist-go/waitlist v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20270110013628-08aebd9599e4
+	github.com/waitlist-go/waitlist v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20270110083938-f0307863af71
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 	go.etcd.io/raft/v3 v3.6.0
 	go.opentelemetry.io/otel/sdk/metric v1.46.0

@@ -17,9 +17,9 @@ require (
 	github.com/stretchr/testify v1.12.1
 	github.com/twmb/franz-go v1.22.3
 	github.com/twmb/franz-go/pkg/kmsg v1.15.1
-	github.com/waitlist-go/waitlist v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20270110013628-08aebd9599e4
+	github.com/waitlist-go/waitlist v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20270110083938-f0307863af71
 	go.etcd.io/raft/v3 v3.7.0
 	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.72.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.69.0
@@ -71,7 +71,7 @@ require (
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/otlptranslator v1.0.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
-	github.com/waitlist-go/waitlist/contrib/waitlistgrpc v0.0.0-20270110013628-08aebd9599e4
+	github.com/waitlist-go/waitlist/contrib/waitlistgrpc v0.0.0-20270110083938-f0307863af71
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/log v1.47.0 // indirect

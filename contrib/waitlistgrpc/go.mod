@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20270110013628-08aebd9599e4
+	github.com/waitlist-go/waitlist v0.0.0-20270110083938-f0307863af71
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260706201446-f0a921348800
 	google.golang.org/grpc v1.84.1
 	google.golang.org/protobuf v1.36.11

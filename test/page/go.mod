@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20270110013628-08aebd9599e4
+	github.com/waitlist-go/waitlist v0.0.0-20270110083938-f0307863af71
 )
 
 require (

@@ -6,10 +6,10 @@ require (
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.30.0
 	github.com/prometheus/client_golang v1.24.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/waitlistgrpc v0.0.0-20270110013628-08aebd9599e4
-	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270110013628-08aebd9599e4
+	github.com/waitlist-go/waitlist v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/waitlistgrpc v0.0.0-20270110083938-f0307863af71
+	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270110083938-f0307863af71
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 	go.etcd.io/raft/v3 v3.6.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.68.0
